@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from ingest.api.connect.responses import NamesBody, SeriesBody
@@ -15,8 +14,8 @@ from ingest.api.connect.stacktraces import (
     select_merge_span_profile,
     select_merge_stacktraces,
 )
-from ingest.api.connect.strict_decoding import decode_strictly
 from ingest.api.connect.timelines import select_heatmap, select_series
+from ingest.api.connect.unknown_fields import check_unknown_fields
 from ingest.api.label_names import shown_label_names, wants_utf8
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import MessageBody
@@ -137,7 +136,7 @@ def _with_type(matcher: Matcher) -> Matcher:
 def _rpc(
     method: str, request_type: type[RequestT], handler: Callable[[RpcCall, RequestT], RpcResponse]
 ) -> Rpc[RequestT]:
-    return Rpc(f"{SERVICE}/{method}", request_type, handler, parse=partial(decode_strictly, request_type))
+    return Rpc(f"{SERVICE}/{method}", request_type, handler, check=check_unknown_fields)
 
 
 RPCS: tuple[Rpc[Any], ...] = (

@@ -59,13 +59,11 @@ def select_merge_profile(call: RpcCall, request: querier_pb2.SelectMergeProfileR
 
 
 def diff(call: RpcCall, request: querier_pb2.DiffRequest) -> RpcResponse:
-    """Return the diff flame graph of two selections. Their profile types may differ."""
+    """Return the diff flame graph of two selections. Their profile types may differ; their formats are unused."""
     for side in ("left", "right"):
         if not request.HasField(side):
             raise invalid(f"{side} is missing.")
         _reject_async(getattr(request, side))
-        if getattr(request, side).format not in _FLAME_GRAPH:
-            raise ConnectError(ConnectCode.UNIMPLEMENTED, f"Diff returns flame graphs only. Remove {side}.format.")
     nodes = max(max_nodes(side) or 0 for side in (request.left, request.right))
     result = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
     return RpcResponse(FlameGraphDiffBody(result.value), result.sources, profiles_header(result))

@@ -1,11 +1,12 @@
 """Pyroscope's HTTP query API: ``/pyroscope/render``, ``/pyroscope/render-diff`` and ``/pyroscope/label-values``.
 
-Used by older UIs, scripts and Grafana's Profiles Drilldown. Parameters and responses follow pkg/querier/http.go, except
-that an invalid value is rejected instead of replaced by its default.
+Used by older UIs, scripts and Grafana's Profiles Drilldown. Parameters and responses follow pkg/querier/http.go:
+an invalid format, aggregation or node limit is replaced by its default. A header names such parameters.
 """
 
 from __future__ import annotations
 
+import re
 import time
 from dataclasses import dataclass, replace
 from typing import Any
@@ -18,6 +19,7 @@ from rest_framework.request import Request
 from rest_framework.serializers import CharField
 
 from ingest.api.http.compression import compress
+from ingest.api.http.ignored import ignored_header
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest import serializers as shapes
@@ -38,8 +40,9 @@ from ingest.wiring import processes
 _MAX_GROUPS = 500
 #: Minimum node limit of the merged profile from which a call graph is drawn.
 _DOT_SOURCE_NODES = 512
-#: Maximum number of digits in a node limit.
-_MAX_DIGITS = 18
+_NODE_LIMITS = ("maxNodes", "max-nodes")
+#: The valid values of the parameters that fall back to a default.
+_OPTIONS = {"format": "json|dot", "aggregation": "sum|avg", **dict.fromkeys(_NODE_LIMITS, "[+-]?[0-9]{1,18}")}
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 _TIME = "A time in any format that `/api/v1` accepts, such as `now-1h`, a date or Unix time. Default: `now`."
@@ -52,7 +55,7 @@ _NODES = [
         OpenApiTypes.INT,
         description="Maximum number of nodes. If this is 0 or omitted, the default limit applies.",
     )
-    for name in ("maxNodes", "max-nodes")
+    for name in _NODE_LIMITS
 ]
 
 
@@ -97,9 +100,9 @@ class RenderView(ApiView):
         """Return the flame graph and timeline of a query, in Pyroscope's "flamebearer" format."""
         query = self.asked(request)
         nodes = _max_nodes(request)
-        if _one_of(request, "format", ("json", "dot")) == "dot":
+        if _option(request, "format") == "dot":
             return self.dot(query, nodes)
-        average = _one_of(request, "aggregation", ("sum", "avg")) == "avg"
+        average = _option(request, "aggregation") == "avg"
         querier = processes.get_querier()
         result = querier.merge_stacktraces(query.selection, nodes)
         group_by = tuple(request.query_params.getlist("groupBy")[:1])  # groups are keyed by the value of one label
@@ -151,6 +154,9 @@ class RenderView(ApiView):
 
     def with_result_headers(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
         """Add the result's metadata headers to ``response``, and compress it."""
+        given = (name for name in _OPTIONS if self.request.query_params.get(name))
+        for header, value in ignored_header(name for name in given if not _option(self.request, name)):
+            response[header] = value
         return compress(
             super().with_result_headers(result, response), self.request.META.get("HTTP_ACCEPT_ENCODING", "")
         )
@@ -246,25 +252,14 @@ def _time_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int:
 
 def _max_nodes(request: Request) -> int:
     """Return the requested node limit, or 0 for the default."""
-    found = 0
-    for name in ("max-nodes", "maxNodes"):
-        text = request.query_params.get(name, "")
-        digits = text.removeprefix("-").removeprefix("+")
-        if digits.isascii() and digits.isdigit() and len(digits) <= _MAX_DIGITS and len(text) - len(digits) < 2:
-            found = int(text) or found
-        elif text:
-            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{name} {text[:40]!r} is not a whole number."))
-    return found
+    limits = (int(_option(request, name) or 0) for name in _NODE_LIMITS)
+    return next(filter(None, limits), 0)
 
 
-def _one_of(request: Request, name: str, values: tuple[str, ...]) -> str:
-    """Return the value of a parameter, which must be in ``values``. The first item of ``values`` is the default."""
-    value = request.query_params.get(name) or values[0]
-    if value not in values:
-        raise RequestRejectedError(
-            Rejection(Reason.BAD_REQUEST, f"{name} {value[:40]!r} is not known. Use {' or '.join(values)}.")
-        )
-    return value
+def _option(request: Request, name: str) -> str:
+    """Return the value of one of ``_OPTIONS``, or "" if it is missing or invalid."""
+    value = request.query_params.get(name, "")
+    return value if re.fullmatch(_OPTIONS[name], value) else ""
 
 
 def _group(line: TimeSeries, label: str) -> str:

@@ -70,6 +70,8 @@ class Rpc(Generic[RequestT]):
     needs_tenant: bool = True
     #: Custom parser that replaces the protobuf runtime. Raises ConnectError for a malformed message.
     parse: Callable[[Codec, bytes], RequestT] | None = None
+    #: Checks a decoded query against its body, and returns response headers. Raises ConnectError.
+    check: Callable[[RequestT, Codec, bytes], tuple[tuple[str, str], ...]] = lambda _message, _codec, _body: ()
 
 
 class IncomingCall(NamedTuple):
@@ -107,12 +109,13 @@ def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
         raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, "The request timed out before it was read.")
     if rpc.scope is Scope.PUSH:
         return rpc.handler(call, message)  # pushes are never cancelled midway
+    added_headers = rpc.check(message, incoming.codec, body)
     with processes.reading_while(lambda: time.perf_counter() < incoming.deadline and incoming.is_connected()):
         reply = rpc.handler(call, message)
     if reply.sources is not None:
         # The protocol has no field for partial results, and clients ignore headers, so callers must opt in.
         check_complete(reply.sources, reply.shows_gaps and headers.get("HTTP_PHLARE_PARTIAL", "").lower() == "true")
-    return reply
+    return reply._replace(headers=reply.headers + added_headers)
 
 
 def as_connect_error(error: Exception, path: str) -> ConnectError:

@@ -165,9 +165,10 @@ def test_an_empty_call_graph_is_empty_text(filled: Site) -> None:
         *(("maxNodes", n) for n in ("many", "9" * 30, "1.5", "\u0663", "+-3")),
     ],
 )
-def test_a_value_that_cannot_be_read_is_rejected(filled: Site, name: str, value: str) -> None:
+def test_a_value_that_cannot_be_read_is_replaced_by_its_default(filled: Site, name: str, value: str) -> None:
     response = render(filled, query=CPU + "{}", **{name: value}, **range_of(filled))
-    assert (response.status_code, response.json()["message"].split()[0]) == (400, name)
+    assert (response.status_code, response["Phlare-Ignored"]) == (200, name)
+    assert response.json() == render(filled, query=CPU + "{}", **range_of(filled)).json()
 
 
 def sides(site: Site, left: str = CPU, right: str = CPU) -> dict[str, object]:
