@@ -18,7 +18,7 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.kinds import Meaning, meaning_of, time_meaning_of
+from ingest.profiles.formats.kinds import CPU, WALL, Meaning, ValueKind, meaning_of, time_meaning_of
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Track, Tracks
@@ -42,6 +42,22 @@ _BYTE_MEASURES = (
     (re.compile(r"\b(?:dealloc|free)", re.IGNORECASE), "freed_space"),
     (re.compile(r"\balloc", re.IGNORECASE), "alloc_space"),
     (re.compile(r"\b(?:in[ _-]?use|live\b|retained)", re.IGNORECASE), "inuse_space"),
+)
+#: What a profile without a unit counts: pattern of its name, profile name and sample type.
+_COUNTS = (
+    (r"deallocations?|deallocated|frees|freed", "memory", "freed_objects"),
+    (r"in ?use|live (?:objects|bytes)|retained", "memory", "inuse_objects"),
+    (r"allocations?|allocated|allocs?|objects?", "memory", "alloc_objects"),
+    (r"exceptions?", "exceptions", "samples"),
+    (r"contentions?", "block", "contentions"),
+    (r"calls|call count|faults|misses|switches", "events", "events"),
+)
+#: A name that is not a path, a URL or a command line with one.
+_PHRASE = re.compile(r"[\w ()-]{1,100}")
+_OF_TIME = re.compile(r"\b(?:cpu|wall|time)\b|^samples?$", re.IGNORECASE)
+_AMBIGUOUS_NOTE = (
+    "A profile of this file has no unit, and its values were stored as time samples. If they count something else, "
+    "give the type: type=alloc_objects for an upload, or name=shop.alloc_objects for /ingest."
 )
 _THREAD = re.compile(r"(?:process|thread)\b", re.IGNORECASE)
 
@@ -101,7 +117,7 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
     def meaning(unit: str) -> Meaning:
         return _meaning(unit, app, sample_rate, several=several)
 
-    return _convert(file, meaning, from_ns, limits, is_type_given=True)
+    return _convert(file, meaning, from_ns, limits, is_type_given=True, is_type_default="." not in app)
 
 
 def convert_speedscope_file(
@@ -118,7 +134,8 @@ def convert_speedscope_file(
         return hints.timed("wall") if _known(unit) in _UNIT_NS else hints.counted()
 
     file = _read(data)
-    return _convert(file, meaning, hints.timestamp_ns(), limits, tracks, is_type_given=bool(hints.kind))
+    from_ns, has_kind = hints.timestamp_ns(), bool(hints.kind)
+    return _convert(file, meaning, from_ns, limits, tracks, is_type_given=has_kind, is_type_default=not has_kind)
 
 
 def _read(data: bytes) -> _File:
@@ -136,13 +153,17 @@ def _convert(
     tracks: Tracks | None = None,
     *,
     is_type_given: bool,
+    is_type_default: bool,
 ) -> list[ConvertedProfile]:
     """Return the profiles of a file.
 
     If the profile names indicate different measurements, such as CPU time and wall time, each profile's type is taken
-    from its name. Any type that the client specified is then ignored.
+    from its name. Any type that the client specified is then ignored. ``/ingest`` always gives a type, but
+    a default type never turns a count into time.
     """
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
+    follows_counts = is_type_default or len({_count(profile) for profile in file.profiles}) > 1
+    is_ambiguous = False
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
         key = (profile.name, profile.unit)
@@ -151,6 +172,12 @@ def _convert(
             meaning = meaning_of_unit(profile.unit)
             if follows_names and (measure := _measure(profile)):
                 meaning = _measuring(meaning, measure)
+            elif profile.unit == "none" and meaning.metric_name in (CPU.metric_name, WALL.metric_name):
+                count = _count(profile)
+                if count and follows_counts:
+                    meaning = Meaning(meaning.service, count.metric_name, count.sample_type, SampleType("", ""), 0, 1)
+                elif count or (is_type_default and not _is_time(profile)):
+                    is_ambiguous = True
             part = parts[key] = _part(meaning, file.shared.frames, limits)
         track = None
         if tracks is not None and profile.unit in _UNIT_NS:
@@ -164,7 +191,7 @@ def _convert(
             raise malformed(
                 f"the profile {profile.name[:100]!r} has an unknown type: it is neither evented nor sampled"
             )
-    notes = _notes(parts)
+    notes = _notes(parts) + ((_AMBIGUOUS_NOTE,) if is_ambiguous else ())
     return [replace(_converted(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
 
 
@@ -176,6 +203,24 @@ def _measure(profile: _Profile) -> str:
         return next((measure for pattern, measure in _BYTE_MEASURES if pattern.search(profile.name)), "")
     found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in _UNIT_NS else None
     return found[1].lower() if found else ""
+
+
+def _is_time(profile: _Profile) -> bool:
+    """Return whether the name of a profile indicates time samples."""
+    return bool(_THREAD.match(profile.name) or _OF_TIME.search(profile.name.replace("_", " ")))
+
+
+def _count(profile: _Profile) -> ValueKind | None:
+    """Return what a profile without a unit counts according to its name, unless that is time or unknown."""
+    if profile.unit != "none" or not _PHRASE.fullmatch(profile.name) or _is_time(profile):
+        return None
+    words = re.sub("[_-]", " ", profile.name.lower())
+    for pattern, metric_name, counted in _COUNTS:
+        if re.search(rf"\b(?:{pattern})\b", words):
+            if metric_name == "memory" and re.search(r"\b(?:bytes|space|size)\b", words):
+                return ValueKind(metric_name, SampleType(counted.replace("objects", "space"), "bytes"))
+            return ValueKind(metric_name, SampleType(counted, "count"))
+    return None
 
 
 def _measuring(meaning: Meaning, measure: str) -> Meaning:

@@ -9,11 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.convert import convert_body
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, parse_parameters
-from ingest.profiles.formats.speedscope import SCHEMA
+from ingest.profiles.formats.speedscope import SCHEMA, convert_speedscope_file
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import imported
@@ -244,3 +245,30 @@ def test_profiles_that_may_measure_different_things_get_a_note(names: tuple[str,
     result = imported(file(*(measured(name, "seconds", 1) for name in names)))
     assert [types_of(one) for one in result.profiles] == [[("wall", "nanoseconds")]] * 2
     assert any("profile_name" in note for note in result.notes) == warns
+
+
+@pytest.mark.parametrize(
+    ("name", "sample_type", "is_ambiguous"),
+    [
+        ("Allocations", "alloc_objects", False),
+        ("allocated_bytes", "alloc_space", False),
+        ("Live objects", "inuse_objects", False),
+        ("page-faults", "events", False),
+        ("Thread 7 alloc-worker", "cpu", False),
+        ("CPU in allocations", "cpu", False),
+        ("python allocations.py", "cpu", True),
+        ("", "cpu", True),
+    ],
+)
+def test_a_count_without_a_unit_does_not_become_cpu_time(name: str, sample_type: str, is_ambiguous: bool) -> None:
+    body = file(sampled(unit="none", name=name))
+    for [one] in (convert(body), convert_speedscope_file(body, ImportHints(sample_rate=100), DEFAULT_LIMITS)):
+        profile = profile_pb2.Profile.FromString(one.pprof)
+        assert profile.string_table[profile.sample_type[0].type] == sample_type
+        assert sum(sample.value[0] for sample in profile.sample) == (14 * 10**7 if sample_type == "cpu" else 14)
+        assert bool(one.notes) == is_ambiguous
+
+
+def test_a_given_type_that_contradicts_the_name_is_used_with_a_note() -> None:
+    [one] = convert(file(sampled(unit="none", name="Allocations")), "app.cpu")
+    assert (dict(one.labels)["__name__"], "has no unit" in one.notes[0]) == ("process_cpu", True)
