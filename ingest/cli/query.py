@@ -249,13 +249,22 @@ def earlier(time_text: str, by: str) -> str:
     return f"now-{format_duration((now_ns - timestamp_ns) // 1_000_000 / 1000 + seconds)}"
 
 
+def _without_alternates(types: list[str]) -> list[str]:
+    """Return the types without the second type of an uploaded file: another time unit, or perf's sample count."""
+    in_nanoseconds = {one.partition(":nanoseconds:")[0] for one in types if ":nanoseconds:" in one}
+    main = [one for one in types if ":nanoseconds:" in one or one.rsplit(":", 3)[0] not in in_nanoseconds]
+    if len(main) == 2 and len({one.partition(":")[0] for one in main}) == 1:
+        return [one for one in main if not one.endswith(":samples:count::")]
+    return main
+
+
 def _type_of(server: Server, chosen: QueryOptions) -> str:
     """Return the default profile type: CPU if the selection has CPU profiles, otherwise the only type with data."""
     known = _types_of(server, chosen)
     if _PREFERRED in known:
         return _PREFERRED
-    if len(known) == 1:
-        return known[0]
+    if len(main := _without_alternates(known)) == 1:
+        return main[0]
     if known:
         raise click.UsageError("Choose a profile type with --type: " + ", ".join(printable(one) for one in known))
     range_text = f"from {chosen.start} until {chosen.until}"

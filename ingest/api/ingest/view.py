@@ -102,8 +102,11 @@ def _convert_and_store(
         return _unread(origin, converted, responses.status_of_conversion(converted, body_format))
     if not converted:
         return responses.stored("")
-    result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
-    return responses.ingest_response(result, body_format)
+    result = store(origin, [RawSeries(one.labels, one.stored) for one in converted])
+    response = responses.ingest_response(result, body_format)
+    if notes := dict.fromkeys(note for one in converted for note in one.notes):
+        response["Phlare-Notes"] = " ".join(notes)
+    return response
 
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:

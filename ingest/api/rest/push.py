@@ -20,6 +20,7 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameter_aliases import labels_beside_pprof
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
@@ -96,9 +97,10 @@ class PushView(ApiView):
             reject_unread(origin, described)
             raise RequestRejectedError(described)
         # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
-        name, notes = ("", ()) if isinstance(described, Rejection) else described
-        labels.setdefault(_NAME, name)
-        return push_response(store(origin, [RawSeries(tuple(labels.items()), (raw,))]), {}, notes)
+        profile = ConvertedProfile((), raw) if isinstance(described, Rejection) else described
+        labels.setdefault(_NAME, dict(profile.labels).get(_NAME, ""))
+        series = RawSeries(tuple(labels.items()), (raw, *profile.alternates))
+        return push_response(store(origin, [series]), {}, profile.notes)
 
 
 def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:

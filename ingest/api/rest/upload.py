@@ -303,7 +303,7 @@ class UploadView(_FileView):
         if not imported.profiles:
             self.reject(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
         series = [
-            RawSeries(tuple({**dict(one.labels), **upload.labels}.items()), (one.pprof,)) for one in imported.profiles
+            RawSeries(tuple({**dict(one.labels), **upload.labels}.items()), one.stored) for one in imported.profiles
         ]
         result = store(self._origin(upload.tenant), series)
         return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)

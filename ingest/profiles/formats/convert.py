@@ -58,7 +58,7 @@ def _convert(
         case BodyFormat.FORM:
             return _convert_form(parts, parameters, limits)
         case BodyFormat.PPROF:
-            return convert_pprof(body, b"", parameters.spy_name, parameters.from_ns, limits)
+            return convert_pprof(body, b"", parameters.spy_name, parameters.from_ns, limits, is_file=True)
         case BodyFormat.JFR:
             return _convert_recording(parts, parameters, limits)
         case BodyFormat.SPEEDSCOPE:

@@ -16,3 +16,10 @@ class ConvertedProfile:
     """Counts of skipped items by kind. Counts for the whole file are attached to its first profile."""
     notes: tuple[str, ...] = ()
     """Messages for the user about figures that are estimated, incomplete or easy to misread."""
+    alternates: tuple[bytes, ...] = ()
+    """The same samples under other profile types. They are stored too, but left out when the file is only viewed."""
+
+    @property
+    def stored(self) -> tuple[bytes, ...]:
+        """The pprof messages to store."""
+        return self.pprof, *self.alternates

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from ingest.profiles.formats.austin import convert_austin
 from ingest.profiles.formats.collapsed import convert_collapsed
@@ -88,8 +88,7 @@ def named_format(name: str) -> FileFormat:
 
 
 def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    one = convert_pprof_file(data, limits, hints.now_ns)
-    return [replace(one, pprof=with_time(one.pprof, hints.time_ns)) if hints.time_ns else one]
+    return [convert_pprof_file(data, limits, hints.now_ns, hints.time_ns)]
 
 
 def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:

@@ -95,13 +95,21 @@ def convert_perf_script(
         counter = counted_by(event)
         follows_hints = counter == cpu_event or (bool(hints.kind) and len(trees) == 1)
         labels = ((LABEL_EVENT, event),) if len(trees) > 1 else ()
-        for meaning, column in _measures(counter, hints if follows_hints else None, len(periods[counter]) > 1):
-            pprof = tree.column(column, meaning.sample_type, meaning.factor).pprof(
-                meaning.period_type, meaning.period, hints.timestamp_ns()
-            )
+        measures = _measures(counter, hints if follows_hints else None, len(periods[counter]) > 1)
+        # The plain count of CPU samples is always stored, so that its type does not depend on the periods.
+        counted = hints.counted()
+        lacks_count = follows_hints and all(meaning.sample_type != counted.sample_type for meaning, _ in measures)
+        alternates = (_encoded(tree, counted, 0, hints),) if lacks_count else ()
+        for meaning, column in measures:
+            named = ((LABEL_NAME, meaning.metric_name), *labels)
             notes = (_periods_note(meaning.sample_type),) if column else ()
-            profiles.append(ConvertedProfile(((LABEL_NAME, meaning.metric_name), *labels), pprof, notes=notes))
+            profiles.append(ConvertedProfile(named, _encoded(tree, meaning, column, hints), {}, notes, alternates))
     return profiles
+
+
+def _encoded(tree: StackTree, meaning: Meaning, column: int, hints: ImportHints) -> bytes:
+    values = tree.column(column, meaning.sample_type, meaning.factor)
+    return values.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
 
 
 def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> list[tuple[Meaning, int]]:
@@ -118,7 +126,6 @@ def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> 
         ImportHints().counted(), metric_name=counted.metric_name, sample_type=SampleType(counter, "count")
     )
     if hints and not hints.sample_rate:
-        # the pages and `phlare top` pick any CPU type by default, so store only the correctly weighted type
         return [(weighted, 1)]
     return [(weighted, 1), (counted, 0)]
 

@@ -17,39 +17,28 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
 from ingest.profiles.formats.metric_name import sample_types_of
-from ingest.profiles.formats.pprof_upload import lacks_time, profile_name, read_pprof
-from ingest.profiles.formats.stack_table import MAX_VALUE
+from ingest.profiles.formats.pprof_units import (
+    alternates,
+    has_other_time_unit,
+    message_of,
+    nanosecond_alternates,
+    with_nanoseconds,
+)
+from ingest.profiles.formats.pprof_upload import decoded_pprof, lacks_time, profile_name, read_pprof
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.message import (
-    FunctionColumns,
-    LocationColumns,
-    MappingColumns,
     PprofMessage,
-    SampleColumns,
-    StringTable,
     encode_message,
 )
 from ingest.profiles.pprof.rewrite import has_field, with_time
 from ingest.profiles.pprof.varint_kernels import VARINT
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.stacks.columns import I64, U32, SampleType
-from ingest.profiles.validate import check_profile
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
+from ingest.profiles.stacks.columns import I64
 
 _DROP_FRAMES, _KEEP_FRAMES = 7, 8
-_NANOSECONDS = "nanoseconds"
-#: pprof's spellings of time units, in lower case and singular.
-_UNIT_NS = {
-    **dict.fromkeys(("ns", "nanosecond"), 1),
-    **dict.fromkeys(("us", "µs", "μs", "microsecond"), 1_000),
-    **dict.fromkeys(("ms", "millisecond"), 1_000_000),
-    **dict.fromkeys(("s", "sec", "second"), NS_PER_SECOND),
-    "minute": NS_PER_MINUTE,
-    **dict.fromkeys(("hr", "hour"), NS_PER_HOUR),
-}
 #: Extracts the part of a name that pprof matches against ``drop_frames``: the name without a leading dot and without
 #: its argument list.
 _BARE_NAME = re.compile(r"\.?((?:\(anonymous namespace\)|operator\(\)|[^(])*)")
@@ -61,48 +50,40 @@ _SINCE_START = {
 }
 
 
-def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] | Rejection:
-    """Return a profile's name and notes, or a rejection if the profile cannot be read.
-
-    Used for profiles that are stored unchanged.
-    """
+def describe_pprof(data: bytes, limits: Limits) -> ConvertedProfile | Rejection:
+    """Return a profile unchanged, with its name, notes and alternates, or a rejection if it cannot be read."""
     try:
-        decoded = _decoded(read_pprof(data, limits))
+        plain = read_pprof(data, limits)
+        decoded = decoded_pprof(plain)
         name = profile_name(decoded, {})
     except ConversionError as error:
         return error.rejection
-    return name, _since_start_notes(decoded, name)
+    notes = _since_start_notes(decoded, name)
+    return ConvertedProfile(((LABEL_NAME, name),), plain, {}, notes, nanosecond_alternates(decoded, limits))
 
 
-def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> ConvertedProfile:
-    """Convert a pprof file, which may be gzipped. A profile without a timestamp gets `now_ns`. Raises
-    ConversionError.
+def convert_pprof_file(data: bytes, limits: Limits, now_ns: int, time_ns: int = 0) -> ConvertedProfile:
+    """Convert a pprof file, which may be gzipped. Raises ConversionError.
+
+    `time_ns` replaces the timestamp. Otherwise a profile without a timestamp gets `now_ns`.
     """
     plain = read_pprof(data, limits)
-    decoded = _decoded(plain)
+    decoded = decoded_pprof(plain)
     name = profile_name(decoded, {})
-    types = [SampleType(*map(decoded.string, row)) for row in decoded.types.tolist()]
     drop, keep = _frame_filters(plain, decoded)
-    notes = _since_start_notes(decoded, name)
-    pruned = 0
-    if drop or any(_in_nanoseconds(one)[0] != one for one in types):
-        message = _with_nanoseconds(_message_of(decoded, types, limits))
+    encoded, pruned = [plain], 0
+    if drop or has_other_time_unit(decoded):
+        message = message_of(decoded, limits)
         if drop:
             names = [decoded.string(index) for index in message.functions.name.tolist()]
             message, pruned = _pruned(message, _dropped_functions(names, drop, keep))
-        plain = encode_message(message)
-    if lacks_time(decoded):
-        plain = with_time(plain, now_ns)
-    return ConvertedProfile(
-        ((LABEL_NAME, name),), plain, {"stack_ends_in_drop_frames": pruned} if pruned else {}, notes
-    )
-
-
-def _decoded(plain: bytes) -> DecodedProfile:
-    decoded = decode_pprof(plain)
-    if isinstance(decoded, Rejection):
-        raise ConversionError(decoded)
-    return decoded
+        converted = with_nanoseconds(message)
+        encoded = [encode_message(converted), *alternates(converted, message)]
+    if time_ns or lacks_time(decoded):
+        encoded = [with_time(one, time_ns or now_ns) for one in encoded]
+    dropped = {"stack_ends_in_drop_frames": pruned} if pruned else {}
+    notes = _since_start_notes(decoded, name)
+    return ConvertedProfile(((LABEL_NAME, name),), encoded[0], dropped, notes, tuple(encoded[1:]))
 
 
 def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
@@ -134,80 +115,6 @@ def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
         raise malformed(f"not a pprof message: {error}") from None
     drop, keep = (int(fields.of(number, VARINT).numbers(1)[0]) for number in (_DROP_FRAMES, _KEEP_FRAMES))
     return decoded.string(drop), decoded.string(keep)
-
-
-def _message_of(decoded: DecodedProfile, types: list[SampleType], limits: Limits) -> PprofMessage:
-    """Convert a decoded profile to columns.
-
-    A reference to an undefined id is converted to an out-of-range index, so that validation still detects it.
-    """
-    checked = check_profile(decoded, replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0), 0)
-    if isinstance(checked, Rejection):
-        raise ConversionError(checked)
-    decoded, header = checked.decoded, decoded.header.tolist()
-    mappings, locations, functions = decoded.mappings.T, decoded.locations[:-1].T, decoded.functions.T
-    u32, u64 = np.uint32, np.uint64
-    return PprofMessage(
-        sample_types=tuple(types),
-        period_type=SampleType(decoded.string(header[wire.PERIOD_TYPE]), decoded.string(header[wire.PERIOD_UNIT])),
-        period=header[wire.PERIOD],
-        time_ns=header[wire.TIME_NANOS],
-        duration_ns=header[wire.DURATION_NANOS],
-        strings=StringTable.of([decoded.string(index) for index in range(len(decoded.strings))]),
-        functions=FunctionColumns(
-            functions[1].astype(u32), functions[2].astype(u32), functions[3].astype(u32), functions[4].copy()
-        ),
-        mappings=MappingColumns(*mappings[1:4].astype(u64, order="C"), *mappings[4:].astype(u32, order="C")),
-        locations=LocationColumns(
-            mapping=np.where(locations[1] == 0, 0, _indexes(mappings[0], locations[1]) + 1).astype(u32),
-            address=locations[2].astype(u64),
-            line_offsets=decoded.locations[:, 4].copy(),
-            line_function=_indexes(functions[0], decoded.lines[:, 0]),
-            line_number=decoded.lines[:, 1].copy(),
-        ),
-        samples=SampleColumns(
-            location_offsets=decoded.samples[:, 0].copy(),
-            location=_indexes(locations[0], decoded.refs),
-            values=decoded.values.reshape(-1, len(types)).T,
-            label_offsets=decoded.samples[:, 2].copy(),
-            label_key=decoded.labels[:, 0].astype(u32),
-            label_str=decoded.labels[:, 1].astype(u32),
-        ),
-    )
-
-
-def _indexes(ids: I64, wanted: I64) -> U32:
-    """Return the position of each wanted id in `ids`, or `len(ids)` if it is missing."""
-    order = np.append(np.argsort(ids, kind="stable"), len(ids))
-    found = order[np.searchsorted(ids[order[:-1]], wanted)]
-    return np.where(np.append(ids, 0)[found] == wanted, found, len(ids)).astype(np.uint32)
-
-
-def _in_nanoseconds(kind: SampleType) -> tuple[SampleType, int]:
-    """Convert a time sample type to nanoseconds. Return the new type and the factor for its values.
-
-    Other sample types are returned unchanged.
-    """
-    unit = kind.unit.lower()
-    factor = _UNIT_NS.get(unit.removesuffix("s") if len(unit) > 2 else unit)
-    return (SampleType(kind.name, _NANOSECONDS), factor) if factor else (kind, 1)
-
-
-def _with_nanoseconds(message: PprofMessage) -> PprofMessage:
-    types, factors = zip(*map(_in_nanoseconds, message.sample_types), strict=True)
-    period_type, period_factor = _in_nanoseconds(message.period_type)
-    scale = np.array(factors, np.int64)[:, None]
-    values = message.samples.values
-    is_too_large = (values > MAX_VALUE // scale) | (values < -(MAX_VALUE // scale))
-    if is_too_large.any() or abs(message.period * period_factor) > MAX_VALUE:
-        raise malformed("a time value does not fit into 64 bits when it is converted to nanoseconds")
-    return replace(
-        message,
-        sample_types=types,
-        period_type=period_type,
-        period=message.period * period_factor,
-        samples=replace(message.samples, values=values * scale),
-    )
 
 
 def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.bool_]:

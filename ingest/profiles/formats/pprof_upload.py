@@ -17,6 +17,7 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.metric_name import metric_name, sample_types_of
+from ingest.profiles.formats.pprof_units import has_other_time_unit, nanosecond_alternates
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import wire_kernels as wire
@@ -41,23 +42,32 @@ class _TypeConfig(msgspec.Struct):
 
 
 def convert_pprof(
-    data: bytes, type_config: bytes, spy_name: str, from_ns: int, limits: Limits
+    data: bytes, type_config: bytes, spy_name: str, from_ns: int, limits: Limits, *, is_file: bool = False
 ) -> list[ConvertedProfile]:
     """Convert a pprof profile, which may be gzipped.
 
-    ``type_config`` is the agent's JSON object of settings by sample type name, or empty.
+    ``type_config`` is the agent's JSON object of settings by sample type name, or empty. A file, unlike an agent's
+    form, is also stored in nanoseconds.
     """
     plain = read_pprof(data, limits)
-    decoded = decode_pprof(plain)
-    if isinstance(decoded, Rejection):
-        raise ConversionError(decoded)
+    decoded = decoded_pprof(plain)
     configured = decode_json(type_config, dict[str, _TypeConfig]) if type_config else {}
     name = profile_name(decoded, {key: one.display_name for key, one in configured.items() if one.display_name})
     if spy_name in _SPIES_NAMED_BY_FILE:
         plain = with_function_names(plain, decoded, _pyspy_name if spy_name == _PYSPY else _file_and_name)
     if lacks_time(decoded):
         plain = with_time(plain, from_ns)
-    return [ConvertedProfile(((LABEL_NAME, name),), plain)]
+    needs_alternates = is_file and has_other_time_unit(decoded)
+    alternates = nanosecond_alternates(decoded_pprof(plain), limits) if needs_alternates else ()
+    return [ConvertedProfile(((LABEL_NAME, name),), plain, alternates=alternates)]
+
+
+def decoded_pprof(plain: bytes) -> DecodedProfile:
+    """Decode an uncompressed profile. Raises ConversionError."""
+    decoded = decode_pprof(plain)
+    if isinstance(decoded, Rejection):
+        raise ConversionError(decoded)
+    return decoded
 
 
 def lacks_time(decoded: DecodedProfile) -> bool:

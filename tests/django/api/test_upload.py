@@ -14,6 +14,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from ingest.adapters.write_path.upload_times import RedisUploadTimes
+from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
@@ -86,15 +87,15 @@ def test_an_upload_warns_when_a_repeat_cannot_be_recognised(site: Site, tmp_path
     assert "may store the file again" in response.json()["notes"][0]
 
 
-@pytest.mark.parametrize(("address", "delay"), [("upload", 70_000), ("profiles", 70)])
-def test_both_endpoints_warn_of_cumulative_counters_and_upload_converts_units(
-    site: Site, address: str, delay: int
+@pytest.mark.parametrize(("address", "delays"), [("upload", [70_000, 70]), ("profiles", [70, 70_000])])
+def test_both_endpoints_warn_of_cumulative_counters_and_convert_units(
+    site: Site, address: str, delays: list[int]
 ) -> None:
     types = (("contentions", "count"), ("delay", "microseconds"))
     body = Profile([Sample((("lock", "a.go", 1),), (2, 70))], types, duration_ns=0).encode()
     response = site.post(f"api/v1/{address}?service_name=web", body, "")
     assert "since the process started" in response.json()["notes"][0]
-    assert [row.stacks for row in site.distributor.rows] == [{("lock",): 2}, {("lock",): delay}]
+    assert [row.stacks for row in site.distributor.rows] == [{("lock",): one} for one in (2, *delays)]
 
 
 def test_an_upload_reports_what_the_distributor_truncated(site: Site) -> None:
@@ -298,3 +299,36 @@ def test_a_file_with_timestamps_also_gets_a_flame_chart(site: Site) -> None:
     assert (response["names"][1], response["threads"]) == ("work", [{"name": "", "busy_ns": 3000, "levels": levels}])
     assert site.post("api/v1/inspect/time-order", trace[:-9], kind).status_code == 400
     assert site.distributor.pushes == []
+
+
+def stored_totals(site: Site) -> list[tuple[str, int]]:
+    """Return the sample type, unit and period unit of each pushed column, with its total."""
+    found = []
+    for raw in (raw for _, series in site.distributor.pushes for one in series for raw in one.profiles):
+        profile = profile_pb2.Profile.FromString(raw)
+        for column, kind in enumerate(profile.sample_type):
+            name = ":".join(profile.string_table[one] for one in (kind.type, kind.unit, profile.period_type.unit))
+            found.append((name, sum(sample.value[column] for sample in profile.sample)))
+    return sorted(found)
+
+
+@pytest.mark.parametrize("route", ["api/v1/upload", "api/v1/profiles", "ingest?name=a&format=pprof"])
+def test_every_route_stores_a_pprof_file_in_its_own_unit_and_in_nanoseconds(site: Site, route: str) -> None:
+    body = pprof(sample_types=(("samples", "count"), ("cpu", "microseconds")), period_type=None)
+    assert site.post(route, body, "application/octet-stream").status_code == 200
+    assert stored_totals(site) == [("cpu:microseconds:", 4), ("cpu:nanoseconds:", 4000), ("samples:count:", 4)]
+
+
+@pytest.mark.parametrize(
+    ("event", "query", "expected"),
+    [
+        ("cycles", "", [("cycles:count:", 30), ("samples:count:", 2)]),
+        ("cycles", "sample_rate=100", [("cpu:nanoseconds:nanoseconds", 20_000_000), ("cycles:count:", 30)]),
+        ("cpu-clock", "", [("cpu:nanoseconds:nanoseconds", 30), ("samples:count:", 2)]),
+        ("cpu-clock", "sample_rate=100", [("cpu:nanoseconds:nanoseconds", 30)]),
+    ],
+)
+def test_perf_samples_are_stored_weighted_and_counted(site: Site, event: str, query: str, expected: list) -> None:
+    text = "".join(f"app 7 1.{period}: {period} {event}: \n\t12 work (/bin/app)\n\n" for period in (10, 20))
+    site.post(f"api/v1/upload?{query}", text.encode(), "")
+    assert stored_totals(site) == expected

@@ -91,7 +91,8 @@ def test_block_profiles_of_go_end_where_goroutines_wait(leaves: list[str], says:
     one = converted(profile, sample_type_config=json.dumps(config).encode())
 
     assert dict(one.labels)["__name__"] == name
-    assert says or describe_pprof(profile.encode(), DEFAULT_LIMITS) == (name, ())
+    described = describe_pprof(profile.encode(), DEFAULT_LIMITS)
+    assert says or (dict(described.labels)["__name__"], described.notes) == (name, ())
 
 
 def test_the_whole_application_name_is_the_service():
