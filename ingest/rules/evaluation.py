@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, lru_cache
 from typing import Final, NamedTuple
 
@@ -84,11 +85,15 @@ def evaluate(
     postponed too, because they may depend on its output. ``site`` is the external URL, which templates can use.
     """
     last_ms = last_evaluation_ms(group, now_ms)
+    keys = group.rule_keys()
+    removed = {key: states[key] for key in states.keys() - keys}
+    # Before the other rules, which may read the series that end.
+    retired = {key: _retired(state, last_ms, group.every_ms, write) for key, state in removed.items()}
     after: dict[str, RuleState] = {}
     waiting: list[_Result] = []
     is_unavailable = False
-    for key, rule in zip(group.rule_keys(), group.rules, strict=True):
-        after[key] = before = states.get(key, RuleState())
+    for key, rule in zip(keys, group.rules, strict=True):
+        after[key] = before = states.get(key) or RuleState(_replaced_until_ms(rule, removed))
         when = due(before.until_ms, last_ms, group.every_ms)
         if when is not None and not is_unavailable and _needs(rule, waiting):
             is_unavailable, waiting = not _written(waiting, write, after), []
@@ -105,10 +110,31 @@ def evaluate(
             is_unavailable = True
         after[key] = msgspec.structs.replace(state, took_seconds=seconds() - started)
     _written(waiting, write, after)
-    for key in states.keys() - after.keys():
-        if left := ended(states[key].alerts, last_ms):
-            after[key] = RuleState(alerts=tuple(left))
-    return after
+    return after | {key: state for key, state in retired.items() if state.alerts or state.series}
+
+
+def _retired(state: RuleState, last_ms: int, every_ms: int, write: Write) -> RuleState:
+    """Resolve the alerts of a removed rule, and end its series once its next evaluation is due.
+
+    The staleness markers precede that evaluation by a millisecond, because another rule may continue the same series.
+    """
+    series = state.series
+    if series and (when := due(state.until_ms, last_ms, every_ms)) is not None:
+        times_ms, values = np.full(len(series), when.start_ms - 1), np.full(len(series), STALE).view(np.float64)
+        with suppress(RetryLaterError):
+            with suppress(QueryError):  # rejected markers are dropped; the series then end with PromQL's lookback
+                write([Series(list(series), np.arange(len(series) + 1), times_ms, values)])
+            series = ()
+    return RuleState(state.until_ms if series else 0, alerts=tuple(ended(state.alerts, last_ms)), series=series)
+
+
+def _replaced_until_ms(rule: Rule, removed: States) -> int:
+    """Return the last evaluation time of the removed rules with the name of ``rule``, or 0.
+
+    A relabelled rule continues from there, so that its old and new series never have the same timestamp.
+    """
+    name = ("alertname" if rule.is_alert else METRIC_NAME_LABEL, rule.name)
+    return max((state.until_ms for state in removed.values() if state.series and name in state.series[0]), default=0)
 
 
 @lru_cache(maxsize=10_000)

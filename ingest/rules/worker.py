@@ -214,8 +214,9 @@ class RuleWorker:
             notifier.take(stored.id, pending)
 
     def remove_if_notified(self, stored: StoredRuleGroup, states: States) -> None:
-        """Remove a deleted group once all receivers have been notified that its alerts are resolved."""
-        if stored.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
+        """Remove a deleted group once its series have ended and all receivers know that its alerts are resolved."""
+        has_ended = stored.is_deleted and not any(state.series for state in states.values())
+        if has_ended and is_known(states, [one.receiver.name for one in self.messengers]):
             self.records.forget(stored)
 
 

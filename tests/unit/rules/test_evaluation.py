@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 import numpy as np
+import pytest
 
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import STALE, QueryError, Series
@@ -245,3 +246,47 @@ def test_the_lag_is_how_long_an_evaluation_has_been_due() -> None:
     assert lag_ms(group, scene.states, START_MS) is None
     scene.at(0)
     assert [lag_ms(group, scene.states, START_MS + 1000 * seconds) for seconds in (59, 61, 300)] == [0, 1000, 240_000]
+
+
+def totals(scene: Scene, *minutes: int) -> list[float]:
+    """Return the sum of all written series at each minute, without the series that have ended by then."""
+    samples = sorted(
+        (part.times_ms[row], labels, part.values[row])
+        for part in scene.written
+        for labels, first, end in zip(part.labels, part.offsets, part.offsets[1:], strict=False)
+        for row in range(first, end)
+    )
+    assert len({sample[:2] for sample in samples}) == len(samples), "a series has one value per timestamp"
+    latest = ({labels: value for at, labels, value in samples if at <= START_MS + one * MINUTE_MS} for one in minutes)
+    return [np.nansum(list(values.values())) for values in latest]
+
+
+@pytest.mark.parametrize("evaluations", [(0.5, 1, 2), (2,)])
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("{record: r, expr: load}", "{record: r, expr: load, labels: {team: new}}", [100, 100, 100]),
+        ("{record: r, expr: load}", "{record: r, expr: load, labels: {job: shop}}", [100, 100, 100]),
+        ("{record: r, expr: load}", "", [100, 0, 0]),
+        ("{alert: A, expr: load}", "{alert: A, expr: load, labels: {team: new}}", [1, 1, 1]),
+        ("{alert: A, expr: load}", "", [1, 0, 0]),
+    ],
+)
+def test_series_of_a_changed_rule_end(old: str, new: str, expected: list[int], evaluations: Sequence[float]) -> None:
+    scene = Scene(f"{{name: g, query_offset: 0s, rules: [{old}]}}", [100] * 3)
+    scene.at(0)
+    scene.rules = scene.rules.replace(old, new)
+    scene.story(*evaluations)
+    assert totals(scene, 0, 1, 2) == expected
+
+
+def test_staleness_markers_of_a_removed_rule_are_retried() -> None:
+    def unavailable(_samples: Sequence[Series]) -> None:
+        raise RetryLaterError
+
+    scene = Scene("{name: g, query_offset: 0s, rules: [{record: r, expr: load}]}", [100])
+    scene.at(0)
+    scene.rules = "{name: g, query_offset: 0s}"
+    scene.states = evaluate(parse_group(scene.rules), scene.states, START_MS + MINUTE_MS, scene.ask, unavailable, float)
+    scene.at(2)
+    assert (scene.written[-1].values.view(np.uint64).tolist(), scene.states) == ([STALE], {})

@@ -204,6 +204,9 @@ def test_deleted_group_resolves_its_alerts_and_is_removed(is_deleted: bool) -> N
     scene.records.due = [replace(after, group=parse_group("{name: a}")) if is_deleted else after]
     scene.run()
     assert scene.received == ["shop: firing", *["shop: resolved"] * is_deleted]
+    assert not scene.records.forgotten, "ALERTS ends at the next evaluation time, which has the default offset"
+    scene.records.due = [replace(scene.records.stored["a"], now_ms=NOW_MS + 2 * MINUTE_MS)]
+    scene.run()
     assert scene.records.forgotten == ["a"] * is_deleted
 
 
