@@ -67,7 +67,6 @@ class _ConfigComposer(BoundedComposer):
     """
 
     max_depth = 40
-    allows_aliases = True
     #: YAML tags are disallowed, because ``!!binary`` could encode a forbidden key.
     allows_tags = False
 

@@ -16,7 +16,7 @@ from ingest.promql.syntax import parse, reads_profiles
 from ingest.rules.template_syntax import TemplateSyntaxError
 from ingest.rules.templates import compiled
 from ingest.text.bounded_yaml import MAX_NODES
-from ingest.text.plain_yaml import InvalidYamlError, compose
+from ingest.text.plain_yaml import NO_BREAK_HINT, NO_BREAK_SPACE, InvalidYamlError, compose
 from ingest.text.units import no_count, no_duration, parse_count, parse_duration
 
 #: Sorted (name, value) pairs: labels or annotations.
@@ -179,10 +179,14 @@ def _group(node: yaml.Node) -> Group:
 
 
 def _template_chars(node: yaml.Node) -> int:
-    if isinstance(node, yaml.ScalarNode):
-        return len(node.value) if "{{" in node.value else 0
-    children = node.value if isinstance(node, yaml.SequenceNode) else (value for _, value in node.value)
-    return sum(map(_template_chars, children))
+    chars, pending = 0, [node]  # not recursive, because aliases can nest values without limit
+    while pending:
+        node = pending.pop()
+        if isinstance(node, yaml.ScalarNode):
+            chars += len(node.value) if "{{" in node.value else 0
+        else:
+            pending += node.value if isinstance(node, yaml.SequenceNode) else (value for _, value in node.value)
+    return chars
 
 
 def _rule(node: yaml.Node) -> Rule:
@@ -215,6 +219,8 @@ def _rule(node: yaml.Node) -> Rule:
 
 
 def _fault(node: yaml.Node, what: str) -> InvalidRulesError:
+    if isinstance(node, yaml.ScalarNode) and NO_BREAK_SPACE in node.value:
+        what += f". The text has {NO_BREAK_HINT}"
     return InvalidRulesError(f"Line {node.start_mark.line + 1}, column {node.start_mark.column + 1}: {what}.")
 
 

@@ -35,7 +35,6 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
     """
 
     max_depth: int
-    allows_aliases: bool
     allows_tags: bool
 
     def __init__(self, text: str, max_nodes: int = MAX_NODES) -> None:
@@ -53,8 +52,6 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
     def compose_node(self, parent: yaml.Node | None, index: object) -> yaml.Node:
         """Return the next node. The node and all its descendants count towards the limits."""
         event = self.peek_event()
-        if event.anchor is not None and not self.allows_aliases:
-            raise _exceeded(event, "anchors and aliases are not supported; write each value in full")
         if isinstance(event, yaml.AliasEvent):
             node = super().compose_node(parent, index)
             if event.anchor not in self._sizes:
@@ -65,6 +62,9 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
             raise _exceeded(event, "YAML tags are not supported; write plain values")
         if self._depth > self.max_depth:
             raise _exceeded(event, f"values are nested too deeply, at most {self.max_depth} levels are allowed")
+        # YAML allows an anchor to be defined again, but PyYAML does not.
+        if self._sizes.pop(event.anchor, None):
+            del self.anchors[event.anchor]
         nodes_before, chars_before = self._nodes, self._chars
         self._count(event, 1, len(event.value) if isinstance(event, yaml.ScalarEvent) else 0)
         self._depth += 1

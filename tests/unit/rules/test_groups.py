@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
+import yaml
 
 from ingest.rules.groups import InvalidRulesError, group_document, parse_file, parse_group, yaml_text
 
@@ -68,7 +71,7 @@ def test_rule_identity_survives_changes_of_expression_and_position() -> None:
         ("groups:", "groups: 3 #", "groups must be a list|neither YAML"),
         ("groups:", "rules:", "'rules' is not a field of a file of rules"),
         ("name: empty", "name: [", "neither YAML nor JSON"),
-        ("name: empty", "name: &a x", "anchors"),
+        ("name: empty", "name: &a [*a]", "contains it"),
     ],
 )
 def test_error_has_its_location(old: str, new: str, words: str) -> None:
@@ -94,3 +97,36 @@ def test_error_has_its_location(old: str, new: str, words: str) -> None:
 def test_a_group_that_cannot_be_parsed_quickly_or_stored_is_rejected(fields: str, words: str) -> None:
     with pytest.raises(InvalidRulesError, match=words):
         parse_group(f"name: g\n{fields}")
+
+
+def test_anchors_and_merge_keys_are_resolved_as_by_a_yaml_library() -> None:
+    text = """
+    name: g
+    rules:
+      - &first {alert: A, expr: up, for: 1m, labels: &page {severity: page, team: shop}}
+      - &second {alert: B, <<: *first, labels: {team: cart, <<: *page}}
+      - {<<: [{for: 2m}, *second], annotations: *page}
+    """
+    assert parse_group(text) == parse_group(json.dumps(yaml.safe_load(text)))
+    assert parse_group("{name: &a x, labels: {b: &a y, c: *a}}").labels == (("b", "y"), ("c", "y"))
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("[&a [x], " + "&b [*a, *a, *a], &a [*b, *b, *b], " * 20 + "]", "counting each use of an alias"),
+        ("groups: [{name: [&a [x], " + "&b [*a], &a [*b], " * 600 + "]}]", "must be a string"),
+        ("groups: [{<<: x}]", "<< needs a mapping"),
+        ("groups:\n\t- name: a\n", "Line 2 has a tab"),
+        ("groups:\n- name: a\n\trules: []\n", "Line 3 has a tab"),
+        ("```yaml\ngroups: []\n```\n", "Line 1 has a Markdown fence"),
+        ("groups:\n- name: a\n```\n", "Line 3 has a Markdown fence"),
+        ("groups:\n\xa0\xa0- name: a\n", "Line 2.*no-break space"),
+        ("groups:\n- name:\xa0a\n  rules: []\n", "Line 2.*no-break space"),
+        ("groups:\n- name: a\n  rules: [{alert: A, expr: up\xa0== 0}]\n", "Line 3.*no-break space"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_an_error_names_the_alias_or_character_that_caused_it(text: str, message: str) -> None:
+    with pytest.raises(InvalidRulesError, match=message):
+        parse_file(text)

@@ -58,7 +58,7 @@ def test_a_modulus_is_a_number() -> None:
         pytest.param("- [", "neither YAML nor JSON", id="broken YAML"),
         pytest.param("[" * 30_000, "nested too deeply", id="lists too deep to read"),
         pytest.param("- " * 30_000, "nested too deeply", id="items too deep to read"),
-        pytest.param("a: &x [1]\nb: *x", "anchors and aliases", id="an alias"),
+        pytest.param("&x [*x]", "contains it", id="a recursive alias"),
         pytest.param("- 5", "Rule 1: a rule must be an object", id="a number"),
         pytest.param("[{regexp: a}]", "Rule 1: 'regexp' is not a key", id="an unknown key"),
         pytest.param(
