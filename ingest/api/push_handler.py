@@ -10,7 +10,7 @@ from typing import NamedTuple
 import structlog
 
 from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
-from ingest.distributor.types import Outcome, PushResult, RawSeries
+from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.types import METRICS_PUSH
 from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.reasons import Reason, Rejection
@@ -62,12 +62,21 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     return result
 
 
-def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], SentSamples | Rejection]) -> PushResult:
-    """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`."""
+def store_samples(
+    origin: PushOrigin,
+    message: bytes,
+    read: Callable[[bytes], SentSamples | Rejection],
+    review: Callable[[ItemResult], ItemResult] = lambda item: item,
+) -> PushResult:
+    """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`.
+
+    ``review`` may add a warning to the item of the stored samples before the result is recorded.
+    """
     result = processes.get_distributor().samples.push(origin.tenant, message, _new_push_id(), read)
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
         return result
+    result = result._replace(items=tuple(review(one) if one.outcome is Outcome.STORED else one for one in result.items))
     observe_samples(origin.tenant, result)
     if not result.ok:
         log_push(origin.tenant, result)

@@ -63,6 +63,7 @@ WORDS: dict[str, str] = {
     Suspect.NO_SYMBOLS: "No frame has a function name: the binary was stripped, or symbols were not resolved.",
     Suspect.TIME_1970: "The profile's time is in 1970: seconds or milliseconds were sent instead of nanoseconds.",
     Suspect.NO_DURATION: "The profile has no duration, so values cannot be shown per second.",
+    Suspect.SHARED_SERIES: "The counters of these senders are mixed, so their rates are wrong.",
     Suspect.CLOCK_SKEW: (
         "The profile's timestamp is far from its arrival time: the sender's clock is wrong, or the profile "
         "is old. To see the profile, query a range that includes its timestamp."

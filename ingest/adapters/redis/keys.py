@@ -22,6 +22,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:series:<tenant>:<window>:<set>`` | set | 64-bit numbers of series active in a window | three windows |
 | ``phlare:written:<tenant>`` | sorted set | times of its last writes of metrics | ten minutes after its last query |
 | ``phlare:upload:<tenant>:<digest>`` | string | when (ns) an upload first arrived | half an hour at most |
+| ``phlare:counters:<tenant>`` | hash | last readings of some OTLP counters | 15 minutes after the last reading |
 | ``phlare:inbox:<tenant>`` | hash | rows of the push inbox, with their counts | a day after the last push |
 | ``phlare:inbox:<tenant>:well`` | sorted set | index of the rows of successful pushes | likewise |
 | ``phlare:inbox:<tenant>:trouble`` | sorted set | index of the other rows | likewise |
@@ -194,6 +195,11 @@ def totals_key(tenant: str, name: str) -> str:
 def upload_key(tenant: str, digest: str) -> str:
     """Key of the time at which an upload first arrived."""
     return f"{_PREFIX}phlare:upload:{tenant}:{digest}"
+
+
+def counter_readings_key(tenant: str) -> str:
+    """Key of the last readings of a tenant's OTLP counters."""
+    return f"{_PREFIX}phlare:counters:{tenant}"
 
 
 def replica_key(tenant: str) -> str:

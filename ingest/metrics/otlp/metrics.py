@@ -8,7 +8,9 @@ attributes.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator, Sequence
+import hashlib
+import heapq
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -16,6 +18,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.metrics.otlp.collisions import CounterReading
 from ingest.metrics.otlp.exponential import read_exponential
 from ingest.metrics.otlp.metric_names import label_name, metric_name
 from ingest.metrics.sent_histograms import checked
@@ -51,6 +54,8 @@ _MOST_NESTED: Final = 16
 #: million bucket series with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
+#: Readings per request and metric kind that are checked for colliding senders.
+_MAX_READINGS: Final = 16
 _NOT_SUMMED: Final = Rejection(
     Reason.BAD_REQUEST,
     "Delta temporality is supported only for monotonic metrics. In the SDK, set "
@@ -58,7 +63,15 @@ _NOT_SUMMED: Final = Rejection(
 )
 
 
-def read_metrics(message: bytes) -> SentSamples | Rejection:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OtlpSamples(SentSamples):
+    """The samples of an OTLP request."""
+
+    #: Some counters of senders without an instance id, each with the name of its series.
+    readings: Mapping[CounterReading, str]
+
+
+def read_metrics(message: bytes) -> OtlpSamples | Rejection:
     """Return the series of an ``ExportMetricsServiceRequest``."""
     try:
         return _Conversion(message).samples()
@@ -72,6 +85,7 @@ class _Metric(NamedTuple):
     name: str
     owner: bytes  #: the ``job`` and ``instance`` part of its series keys
     metadata: Metadata
+    may_collide: bool  #: whether the metric only grows, and its sender has no instance id
 
     @property
     def owner_bytes(self) -> int:
@@ -109,8 +123,9 @@ class _Conversion:
         self._rejected: list[tuple[Rejection, int]] = []
         self._metadata: list[Metadata] = []
         self._exemplars: list[Exemplar] = []
+        self._readings: dict[CounterReading, str] = {}
 
-    def samples(self) -> SentSamples:
+    def samples(self) -> OtlpSamples:
         """Read the request. Raises MalformedMessageError."""
         resources = Fields.of_message(self._message, MAX_SERIES).of(1)
         inner = resources.inner(MAX_SERIES)
@@ -143,7 +158,7 @@ class _Conversion:
         times_ms = np.concatenate(self._times_ms)
         histograms = self._add_exponential(exponential) if len(exponential) else None
         deltas = np.concatenate(self._deltas)
-        return SentSamples(
+        return OtlpSamples(
             self._keys,
             _labels_of,
             np.minimum(np.arange(len(self._keys) + 1), len(times_ms)),
@@ -154,6 +169,7 @@ class _Conversion:
             self._exemplars,
             histograms,
             deltas if deltas.any() else None,
+            readings=self._readings,
         )
 
     def _points(
@@ -209,6 +225,21 @@ class _Conversion:
         self._times_ms.append(points.times_ms[rows])
         self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
 
+    def _add_readings(self, points: _Points, values: F64) -> None:
+        """Choose readings among the series that were added last, which are one per point.
+
+        The series with the smallest keys are chosen, so that the senders of a job choose the same ones.
+        """
+        starts_ms = points.fields.of(2, FIXED64).bits(len(points)) // NS_PER_MS
+        keys = self._keys[len(self._keys) - len(points) :]
+        cumulative = np.flatnonzero((points.deltas == 0) & ~points.is_stale & (starts_ms > 0)).tolist()
+        rows = [row for row in cumulative if points.metrics[row].may_collide]
+        for row in heapq.nsmallest(_MAX_READINGS, rows, key=keys.__getitem__):
+            series = int.from_bytes(hashlib.blake2b(keys[row], digest_size=8).digest()) >> 1
+            reading = CounterReading(series, int(starts_ms[row]), int(points.times_ms[row]), float(values[row]))
+            _, name, job, _ = keys[row].split(b"\xff", 3)
+            self._readings[reading] = f"{name.decode():.100} of the job {job.decode()[:100]!r}"
+
     def _check_series(self, count: int) -> None:
         """Raise TooManyFieldsError if adding ``count`` series would exceed the limit. Called before the series are
         built.
@@ -239,6 +270,7 @@ class _Conversion:
         first, every = len(self._keys), np.arange(len(points))
         self._add_exemplars(points.fields.of(11), lambda row, value: first + row)
         self._add_series(points, every)
+        self._add_readings(points, points.fields.of(4, FIXED64).bits(len(points)).astype(np.float64))
         draft = read_exponential(points.fields, first + every, points.times_ms, points.is_stale)
         histograms, rejected = checked(draft, len(self._keys))
         self._rejected += rejected
@@ -251,6 +283,7 @@ class _Conversion:
         first = len(self._keys)
         self._add_exemplars(points.fields.of(5), lambda row, value: first + row)
         self._add(points, np.arange(len(points)), values)
+        self._add_readings(points, values)
 
     def _add_histograms(self, points: _Points) -> None:
         every = np.arange(len(points))
@@ -288,6 +321,7 @@ class _Conversion:
         every = np.arange(len(points))
         counts = points.fields.of(4, FIXED64).bits(len(points)).astype(np.float64)
         self._add(points, every, counts, "_count")
+        self._add_readings(points, counts)
         sums = points.fields.of(5, FIXED64)
         with_sum = every if points.kind == _SUMMARY else np.unique(sums.message)  # optional for histograms
         self._add(points, with_sum, sums.bits(len(points)).view(np.float64)[with_sum], "_sum")
@@ -330,13 +364,15 @@ class _Target:
         namespace, service, instance = (_text(found.pop(name, "")) for name in _NAMING)
         job = f"{namespace}/{service}" if namespace and service else service
         self.owner = b"".join(text.encode("utf-8", "replace") + b"\xff" for text in (job, instance))
+        self.has_instance = bool(instance)
         self.has_target_info = bool(found and (job or instance))
 
 
 def _metric(kind: int, is_counter: bool, owner: _Target, name: str, description: str, unit: str) -> _Metric:
     word = _TYPES.get(kind, "counter" if is_counter else "")
     full = metric_name(name, unit, word)
-    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit))
+    may_collide = word in ("counter", "histogram") and not owner.has_instance
+    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit), may_collide)
 
 
 def _by_message(fields: Fields, messages: int) -> list[str]:

@@ -1,0 +1,49 @@
+"""OTLP senders whose counters share a series get a warning, and the inbox lists them."""
+
+from __future__ import annotations
+
+import json
+import time
+
+import pytest
+
+from tests.support.cluster.cluster import Cluster, wait_for
+
+pytestmark = pytest.mark.integration
+
+
+def export(cluster: Cluster, resource: dict[str, str], start: int, at: int) -> dict[str, str]:
+    """Export a counter that has grown by one per second since ``start``. Returns the partial success."""
+    point = {"startTimeUnixNano": str(start * 10**9), "timeUnixNano": str(at * 10**9), "asInt": at - start}
+    metric = {"name": "orders", "sum": {"aggregationTemporality": 2, "isMonotonic": True, "dataPoints": [point]}}
+    attributes = [{"key": name, "value": {"stringValue": value}} for name, value in resource.items()]
+    document = {"resourceMetrics": [{"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [metric]}]}]}
+    headers = {"Content-Type": "application/json"}
+    status, body, _ = cluster.request("POST", "/v1/metrics", json.dumps(document).encode(), headers)
+    assert status == 200, body
+    return json.loads(body).get("partialSuccess", {})
+
+
+def test_senders_without_an_instance_id_are_warned(shared_cluster: Cluster) -> None:
+    now, resource = int(time.time()), {"service.name": "colliding"}
+    assert export(shared_cluster, resource, now - 900, now - 60) == {}
+    assert export(shared_cluster, resource, now - 50, now - 40) == {}, "a restart"
+
+    partial = export(shared_cluster, resource, now - 900, now - 30)
+
+    assert partial.keys() == {"errorMessage"}, "nothing is rejected"
+    assert "orders_total of the job 'colliding'" in partial["errorMessage"]
+    inbox = "/api/v1/inbox?reason=shared_series"
+    wait_for(lambda: b"service.instance.id" in shared_cluster.request("GET", inbox)[1], 60, "the inbox has the warning")
+
+
+def test_senders_with_an_instance_id_have_the_true_rate(shared_cluster: Cluster) -> None:
+    now = int(time.time())
+    for pod, age in enumerate((1_000, 20_000, 90_000)):
+        resource = {"service.name": "distinct", "service.instance.id": str(pod)}
+        assert not any(export(shared_cluster, resource, now - age, at) for at in (now - 30, now))
+
+    _, body, _ = shared_cluster.request(
+        "GET", f"/prometheus/api/v1/query?time={now}&query=sum(irate(orders_total%7Bjob='distinct'%7D[1m]))"
+    )
+    assert json.loads(body)["data"]["result"][0]["value"][1] == "3"
