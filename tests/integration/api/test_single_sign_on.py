@@ -31,6 +31,7 @@ PROXY, CLIENT = "127.0.0.1", "127.0.0.2"
 ADMIN_TOKEN = "the-token-of-the-operator"
 #: User and groups of each session at the identity provider.
 SESSIONS = {"ada": ("ada@example.com", "shop-devs,others"), "grace": ("grace@example.com", "")}
+COOKIE_ATTRIBUTES = "; Path=/; Expires=Mon, 01 Jan 2035 00:00:00 GMT; HttpOnly; Secure"
 QUERY = "/prometheus/api/v1/query?query=1"
 FORGED = {
     "X-Forwarded-User": "mallory",
@@ -49,6 +50,7 @@ class Response(NamedTuple):
     status: int
     body: bytes
     cookies: str
+    headers: http.client.HTTPMessage
 
 
 class Endpoint(NamedTuple):
@@ -68,18 +70,21 @@ class Endpoint(NamedTuple):
             connection.request("GET", path, headers=dict(headers))
             response = connection.getresponse()
             cookies = "; ".join(one.partition(";")[0] for one in response.headers.get_all("Set-Cookie", ()))
-            return Response(response.status, response.read(), cookies)
+            return Response(response.status, response.read(), cookies, response.headers)
 
 
 class Authenticator(BaseHTTPRequestHandler):
-    """Responds as ``/oauth2/auth`` of oauth2-proxy does."""
+    """Responds as oauth2-proxy does with ``--skip-provider-button``. It renews the cookies listed in ``X-Renew``."""
 
     def do_GET(self) -> None:
         cookie = SimpleCookie(self.headers.get("Cookie", "")).get("_oauth2_proxy")
         session = SESSIONS.get(cookie.value) if cookie else None
-        self.send_response(200 if self.path.startswith("/oauth2/sign_in") else 202 if session else 401)
+        self.send_response(302 if self.path.startswith("/oauth2/sign_in") else 202 if session else 401)
         for name, value in zip(("X-Auth-Request-Email", "X-Auth-Request-Groups"), session or (), strict=False):
             self.send_header(name, value)
+        self.send_header("Location", f"https://provider.example/?state={self.headers['X-Auth-Request-Redirect']}")
+        for cookie in self.headers.get("X-Renew", "").split():
+            self.send_header("Set-Cookie", cookie + COOKIE_ATTRIBUTES)
         self.end_headers()
 
     def log_message(self, *_arguments: object) -> None:
@@ -140,6 +145,18 @@ def test_a_user_gets_the_roles_of_her_groups_even_with_concurrent_first_requests
     assert proxy.get("/api/v1/tokens", ada).status == 403
 
 
+def test_a_browser_is_redirected_to_the_provider_with_its_whole_url(proxy: Endpoint) -> None:
+    response = proxy.get("/explore?a=1&b=2", {"Accept": "text/html,*/*"})
+    assert (response.status, response.headers["Location"]) == (302, "https://provider.example/?state=/explore?a=1&b=2")
+
+
+@pytest.mark.parametrize("renewed", ["", "_oauth2_proxy=new", "_oauth2_proxy_0=n _oauth2_proxy_1=ew"])
+def test_a_renewed_session_reaches_the_browser_also_with_an_error(proxy: Endpoint, renewed: str) -> None:
+    for path in (QUERY, "/api/v1/tokens"):
+        cookies = proxy.get(path, {"Cookie": "_oauth2_proxy=ada", "X-Renew": renewed}).headers.get_all("Set-Cookie", ())
+        assert [one for one in cookies if "oauth2" in one] == [one + COOKIE_ATTRIBUTES for one in renewed.split()]
+
+
 def test_tokens_and_probes_need_no_sign_on(proxy: Endpoint) -> None:
     assert proxy.get(QUERY, {"Authorization": f"Bearer {ADMIN_TOKEN}", "X-Scope-OrgID": "shop"}).status == 200
     assert proxy.get("/healthz", {}).status == 200
@@ -148,7 +165,7 @@ def test_tokens_and_probes_need_no_sign_on(proxy: Endpoint) -> None:
 @pytest.mark.parametrize("path", [QUERY, "/explore", "/api/v1/whoami", "/admin/"])
 def test_forged_headers_give_no_access(cluster: Cluster, proxy: Endpoint, path: str) -> None:
     assert Endpoint(cluster.port).get(path, FORGED).status in (302, 401), "directly, from an untrusted address"
-    assert proxy.get(path, FORGED).status == 403, "nginx shows the sign-in page"
+    assert proxy.get(path, FORGED).status == 403, "only browsers are sent to the provider"
     assert proxy.get(path, {**FORGED, "Authorization": "Bearer wrong"}).status == 401
 
 
