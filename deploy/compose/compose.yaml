@@ -110,11 +110,18 @@ services:
       - python
       - -c
       - |
+        import glob, sys
         import boto3
         s3 = boto3.client("s3", endpoint_url="http://s3:8333", region_name="us-east-1")
         if "profiles" not in [bucket["Name"] for bucket in s3.list_buckets().get("Buckets", [])]:
             s3.create_bucket(Bucket="profiles")
+        if glob.glob("/mnt/profiles/*") and not s3.list_objects_v2(Bucket="profiles", MaxKeys=1).get("Contents"):
+            sys.exit("""The volume s3 has the profiles that MinIO stored, and the new SeaweedFS bucket is empty. Either:
+        - stay with MinIO: copy the services s3 and s3-bucket and PHLARE_S3_ENDPOINT_URL from your old compose.yaml;
+        - move: run "phlareweb backup" with the old compose.yaml, and restore into a project with a new name;
+        - discard these profiles and all other data: docker compose down --volumes""")
     environment: *s3-keys
+    volumes: ["s3:/mnt:ro"]
     depends_on: {s3: {condition: service_healthy}}
     restart: "no"
 
@@ -177,6 +184,8 @@ services:
 volumes:
   postgres:
   seaweedfs:
+  # MinIO's data before 0.8.0. Only s3-bucket looks at it, so that an upgrade does not start without it.
+  s3:
   ingester-0:
   ingester-1:
   ingester-2:
