@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers bench bench-ui soak model replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers contract bench bench-ui soak model replay fuzz browser clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -111,6 +111,9 @@ clients: kernels  ## Run the newest release of each profiler against a real serv
 
 containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed
 	PHLARE_CONTAINERS=1 $(PYTEST) tests/integration/containers $(ARGS)
+
+contract: $(VENV)/dev.stamp  ## Record what a release promises: make contract CHECKOUT=/folder/with/its/own/.venv
+	$(BIN)/python -m tests.integration.contracts.record $(or $(CHECKOUT),.)
 
 bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line per figure
 	@$(BIN)/python -m tests.bench $(ARGS)

@@ -132,6 +132,10 @@ INGEST = IngestConfig(
     local_retention_seconds=env.env_duration("PHLARE_LOCAL_RETENTION_SECONDS", _ingest.local_retention_seconds),
     flush_on_shutdown=env.env_bool("PHLARE_FLUSH_ON_SHUTDOWN", _ingest.flush_on_shutdown),
     leave_timeout_seconds=env.env_duration("PHLARE_LEAVE_TIMEOUT_SECONDS", _ingest.leave_timeout_seconds, minimum=1),
+    upload_deduplication_enabled=env.env_bool(
+        "PHLARE_UPLOAD_DEDUPLICATION_ENABLED", _ingest.upload_deduplication_enabled
+    ),
+    confirm_empty_rules=env.env_bool("PHLARE_CONFIRM_EMPTY_RULES", _ingest.confirm_empty_rules),
     pyroscope_sums=env.env_bool("PHLARE_PYROSCOPE_SUMS", _ingest.pyroscope_sums),
     query_deadline_seconds=env.env_duration(
         "PHLARE_QUERY_DEADLINE_SECONDS", _ingest.query_deadline_seconds, minimum=0.1
