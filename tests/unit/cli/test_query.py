@@ -96,3 +96,14 @@ def test_a_graph_without_values_is_its_root():
     empty = {"unit": "count", "names": ["total"], "total": 0, "levels": [[0, 0, 0, 0]]}
 
     assert call_tree(empty, depth=10, least=0.0) == ["         0        -  total"]
+
+
+@pytest.mark.parametrize(
+    "types",
+    [
+        ["wall:wall:nanoseconds:wall:nanoseconds", "wall:wall:microseconds:wall:microseconds"],
+        ["process_cpu:cycles:count::", "process_cpu:samples:count::"],
+    ],
+)
+def test_a_file_that_is_stored_under_two_types_needs_no_choice(types: list[str]) -> None:
+    assert chosen_type('{service_name="file"}', Served(file=types)) == types[0]
