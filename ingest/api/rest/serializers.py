@@ -213,6 +213,12 @@ class FramesQuery(serializers.Serializer):
             "or file are merged into one frame."
         ),
     )
+    code = ChoiceField(
+        choices=["all", "own"],
+        required=False,
+        default="all",
+        help_text="With `own`, frames of libraries and of the runtime are merged into the program's own functions.",
+    )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
@@ -221,7 +227,7 @@ class FramesQuery(serializers.Serializer):
             for field in ("hide", "focus")
         )
         grouped_by = None if attrs["frames"] == "function" else OriginKind(attrs["frames"])
-        attrs["frame_choice"] = FrameOptions(hidden, focused, grouped_by)
+        attrs["frame_choice"] = FrameOptions(hidden, focused, grouped_by, attrs["code"] == "own")
         return attrs
 
 

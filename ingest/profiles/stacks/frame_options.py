@@ -7,7 +7,7 @@ These operations need a profile that still has its source locations. Once functi
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from enum import StrEnum
 from typing import Final
 
@@ -15,7 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.libraries import UNKNOWN_NAME, language_and_name, library_of
-from ingest.profiles.stacks.columns import StackProfile, Symbols
+from ingest.profiles.stacks.call_sites import is_own_file, nearest_own
+from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
 from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
@@ -24,6 +25,8 @@ from ingest.profiles.stacks.symbols import writable
 #: The temporary name of hidden functions until they are removed. The name is invalid UTF-8, so it cannot clash with a
 #: real function.
 _HIDDEN: Final = b"\xff"
+#: The only frame of the stacks that have no application code.
+_LIBRARIES: Final = b"[framework and libraries]"
 
 
 class OriginKind(StrEnum):
@@ -45,6 +48,8 @@ class FrameOptions:
     focused: frozenset[Origin] = frozenset()
     #: name frames after their origin, and merge consecutive frames with the same origin
     grouped_by: OriginKind | None = None
+    #: merge library frames into the application code that called them; no effect on a profile without such code
+    own_only: bool = False
 
 
 EVERY_FRAME: Final = FrameOptions()
@@ -65,6 +70,8 @@ def chosen_frames(profile: StackProfile, choice: FrameOptions, call_site: Sequen
         names = string_contents(symbols, symbols.function_name)
     else:
         names = [name.encode() for name in origins[choice.grouped_by]]
+    if choice.own_only:
+        symbols, values, names = _own_frames(symbols, values, names)
     for function in np.flatnonzero(_are_of(origins, choice.hidden)).tolist():
         names[function] = _HIDDEN
     result = project_by_name(_renamed(symbols, names), values)
@@ -77,6 +84,34 @@ def chosen_frames(profile: StackProfile, choice: FrameOptions, call_site: Sequen
     if not call_site:
         return result
     return prune(result.symbols, np.where(below_call_site_nodes(result.symbols, call_site), result.node_self, 0))
+
+
+def _own_frames(symbols: Symbols, values: I64, names: list[bytes]) -> tuple[Symbols, I64, list[bytes]]:
+    """Move each value to its nearest application code, and hide the names of all other functions.
+
+    Values without application code move to a new frame below the root, whose name is appended to ``names``.
+    """
+    own = nearest_own(symbols)
+    if not values[own > 0].any():
+        return symbols, values, names
+    moved = np.zeros(symbols.node_count + 1, np.int64)
+    np.add.at(moved, np.where(own > 0, own, symbols.node_count), values)
+    files = symbols.function_filename.tolist()
+    own_files = {file for file in set(files) if is_own_file(symbols.string(file))}
+    names = [name if file in own_files else _HIDDEN for name, file in zip(names, files, strict=True)]
+    return _with_root_frame(symbols), moved, [*names, _LIBRARIES]
+
+
+def _with_root_frame(symbols: Symbols) -> Symbols:
+    """Append a function without a name, and a line, a location and a child of the root for it."""
+    tables = ("function_", "location_", "line_", "node_")
+    last = {one.name: 0 for one in fields(symbols) if one.name.startswith(tables)} | {
+        "line_function": len(symbols.function_name),
+        "location_line_offsets": len(symbols.line_function) + 1,
+        "node_location": len(symbols.location_mapping),
+    }
+    columns = {name: getattr(symbols, name) for name in last}
+    return replace(symbols, **{name: np.append(one, one.dtype.type(last[name])) for name, one in columns.items()})
 
 
 def _origins(symbols: Symbols) -> dict[OriginKind, list[str]]:

@@ -50,6 +50,19 @@ def test_result_equals_transforming_each_stack(
     assert read_names(chosen_frames(build_profile(stacks), choice)) == expected
 
 
+@given(STACKS)
+def test_own_code_absorbs_its_library_calls(stacks: list[tuple[tuple[Location, ...], int]]) -> None:
+    plain = [(tuple(Location(one.functions[:1]) for one in stack), value) for stack, value in stacks]
+    libraries, profile = ("[framework and libraries]",), build_profile(plain)
+    expected: dict[tuple[str, ...], int] = {}
+    for stack, value in plain:
+        path = tuple(name for one in stack for name, file, _ in one.functions if file == OWN) or libraries
+        expected[path] = expected.get(path, 0) + value
+    if expected.keys() == {libraries}:
+        expected = read_names(chosen_frames(profile, FrameOptions()))
+    assert read_names(chosen_frames(profile, FrameOptions(own_only=True))) == expected
+
+
 def test_queries_keep_the_own_function_of_a_hidden_name_and_zoom_by_what_is_drawn() -> None:
     def sample(value: int, *frames: tuple[str, str]) -> Sample:
         return Sample(tuple(Location(((name, file, 1),)) for name, file in frames), (value, value))
