@@ -40,11 +40,9 @@ _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
 )
 #: Icons of the pages outside the admin, by their name in :data:`ingest.ui.shell.NAVIGATION`.
 _SYMBOLS = {
-    "home": "today",
+    "home": "lists",
     "explore": "local_fire_department",
     "graph": "show_chart",
-    "overview": "lists",
-    "calls": "route",
     "libraries": "library_books",
     "report": "summarize",
     "alerts": "notifications_active",

@@ -44,6 +44,7 @@ class CostQuery:
     choice: CostFilter
     order: Order
     limit: int  #: maximum rows per list
+    least_ms: int = _LEAST_MS  #: the minimum averaging period
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,20 +101,20 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
         table = added(decode_costs(reply.table) for found in more for reply in found.value)
         results += more
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
-    from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms)
+    from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms, query.least_ms)
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
     sources = together([types.sources, *(one.sources for one in results)])
     return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
 
 
-def averaging_start(start_ms: int, end_ms: int, first_ms: int) -> int:
+def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _LEAST_MS) -> int:
     """Return the start of the period over which CPU usage is averaged.
 
     ``first_ms`` is the time of the range's first profile. Time before the first profile is excluded, so that a new
     installation does not seem almost idle over a long range.
     """
-    return max(start_ms, min(first_ms, end_ms - _LEAST_MS))
+    return max(start_ms, min(first_ms, end_ms - least_ms))
 
 
 def monthly(cores: float, core_hour_price: float) -> float:

@@ -1,4 +1,4 @@
-"""The home page: a server-rendered list of findings that need attention, each with a sparkline."""
+"""The home page: the findings that need attention, each with a sparkline, and then all services."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect, render
+from django.shortcuts import redirect
 from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
@@ -21,6 +21,8 @@ from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
+from ingest.ui.fleet import fleet_page
+from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
 from ingest.wiring.attention import dismiss, get_attention, take_back
@@ -42,20 +44,28 @@ _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 @require_safe
 def home(request: HttpRequest) -> HttpResponse:
-    """Show the findings. URLs with query parameters, such as old bookmarks, redirect to the Explore page."""
+    """Show the home page. URLs with query parameters, such as old bookmarks, redirect to the Explore page."""
     if not request.GET.keys() <= {"tenant"}:
         return redirect(f"{reverse('explore')}?{request.META['QUERY_STRING']}")
-    context: dict[str, Any] = {"nav": "home", "origin": origin(request)}
+    return overview(request)
+
+
+@require_safe
+def overview(request: HttpRequest) -> HttpResponse:
+    """Show the home page for any time range. The findings are shown even if profiles cannot be queried."""
+    return fleet_page(request, "home", service_table, {"origin": origin(request), **_findings(request)})
+
+
+def _findings(request: HttpRequest) -> dict[str, Any]:
     tenant = _tenant(request, Scope.QUERY)
     if isinstance(tenant, Rejection):
-        return render(request, "ingest/attention.html", {**context, "rejection": tenant.message})
+        return {}
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
     found, now_ms = get_attention(tenant, person.name, may_silence=is_admin), _now_ms()
-    context |= {
+    return {
         "findings": [_shown(one, tenant, now_ms) for one in found.findings],
         "aside": [_shown(one, tenant, now_ms) for one in found.aside],
-        "now": datetime.fromtimestamp(now_ms / 1000, UTC),
         "unknown": found.unknown,
         "has_profiles": found.has_profiles,
         "metrics_address": with_tenant(reverse("graph"), tenant) if found.has_only_metrics else "",
@@ -64,7 +74,6 @@ def home(request: HttpRequest) -> HttpResponse:
         "may_for_all": is_admin,
         "own_address": with_tenant(reverse("put-aside"), tenant),
     }
-    return render(request, "ingest/attention.html", context)
 
 
 @require_POST
@@ -123,7 +132,7 @@ def _drawn(chart: Sparkline) -> dict[str, Any]:
     most = max((one for one in (*chart.values, *chart.usual) if one is not None), default=0.0)
     lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
     top = f"{most:.0%}" if chart.unit == "share" else quantity(round(most), chart.unit) if chart.unit else f"{most:.3g}"
-    return {"label": chart.label, "top": top, "width": sparklines.WIDTH, "height": sparklines.HEIGHT, **lines}
+    return {"label": chart.label, "top": top, "size": sparklines.VIEW_BOX, **lines}
 
 
 def _now_ms() -> int:

@@ -17,11 +17,11 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
 from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
-from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from ingest.ui.figures import shown_cores, shown_share
+from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.wiring import processes
 
-_RANGES: Final = {"now-1h": "Last hour", "now-24h": "Last 24 hours", "now-7d": "Last 7 days", "now-30d": "Last 30 days"}
 #: Default row limits of the main list and of the drill-down lists, and the limit that the "more" link requests.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
 #: (minimum range length, alignment of the range's start) pairs. Blocks have the same alignment, and only whole blocks
@@ -34,7 +34,7 @@ _PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
 @require_safe
 def libraries(request: HttpRequest) -> HttpResponse:
     """Show the CPU cost of all libraries or functions. If one is selected, show its services, functions and callers."""
-    return fleet_page(request, "libraries", _RANGES, {"from": "now-24h"}, _filled)
+    return fleet_page(request, "libraries", _filled, default_start="now-24h")
 
 
 def _filled(page: FleetPage) -> dict[str, Any]:
@@ -42,8 +42,9 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     instead: dict[str, Any] = {"limit": page.given.get("limit", _ROWS_OF_ONE if is_of_one else _ROWS)}
     if page.given.get("by") == "function" and not is_of_one:
         instead["order"] = "self"
-    query = cost_query(page.tenants, page.read(CostsQuery, **instead))
-    if page.given["from"] in _RANGES:
+    # Like the other pages, leave out the time before the first profile even in the first hour.
+    query = replace(cost_query(page.tenants, page.read(CostsQuery, **instead)), least_ms=MS_PER_MINUTE)
+    if page.given["from"].startswith("now-"):
         query = replace(query, selection=_from_whole_blocks(query.selection))
     report = page.value(cost_report(processes.get_querier(), query))
     shown = _RowFormatter(page, query, report)

@@ -1,143 +1,78 @@
-"""The Services page: the CPU and memory usage of each service, with small charts."""
+"""The table of all services on the home page."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable
 from typing import Any, Final
 
-from django.http import HttpRequest, HttpResponse
-from django.views.decorators.http import require_safe
+import numpy as np
 
-from ingest.api.rest.serializers import RangeQuery
-from ingest.profiles.calls import CALLS
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.querier.overview import Amount, ServiceUsage, overview
-from ingest.querier.types import Selection
-from ingest.text.units import quantity
+from ingest.performance.services import ServiceSummary, read_services
+from ingest.performance.timelines import TimeGrid
 from ingest.ui import sparklines
-from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
-from ingest.wiring import processes
+from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_number
+from ingest.ui.fleet import FleetPage
 
-RANGES: Final = {
-    "now-30m": "Last 30 minutes", "now-1h": "Last hour", "now-6h": "Last 6 hours", "now-24h": "Last 24 hours",
-    "now-7d": "Last 7 days",
-}  # fmt: skip
-#: The title and sort key of each order. Growth is absolute, so that tiny services do not rank first.
-_ORDERS: Final[dict[str, tuple[str, Callable[[ServiceUsage], Any]]]] = {
-    "cores": ("Most cores", lambda one: -(one.cores.now or 0)),
-    "cores-growth": ("Growth of cores", lambda one: -one.cores.rise),
-    "memory": ("Most memory", lambda one: -(one.memory.now or 0)),
-    "memory-growth": ("Growth of memory", lambda one: -one.memory.rise),
-    "name": ("Name", lambda one: one.name.casefold()),
+#: The figure by which each order sorts, largest first. Equal figures are sorted by name.
+_ORDERS: Final[dict[str, Callable[[ServiceSummary], float | None]]] = {
+    "name": lambda _: 0,
+    "calls": lambda one: one.calls_per_second,
+    "p95": lambda one: one.stats(one.current.value).histogram.quantile(0.95),
+    "failed": lambda one: one.stats(one.current.value).failure_rate,
+    "cores": lambda one: None if one.has_stopped else one.cores,
+    "memory": lambda one: one.memory,
 }
-#: Number of services highlighted above the table.
-_FIRST: Final = 3
 
 
-@require_safe
-def services(request: HttpRequest) -> HttpResponse:
-    """Show the resource usage of each service."""
-    return fleet_page(request, "overview", RANGES, {"from": "now-1h"}, _filled)
-
-
-def _filled(page: FleetPage) -> dict[str, Any]:
-    query = page.read(RangeQuery)
-    label = processes.get_limits(page.tenants[0]).release_label
-    usage = page.value(overview(processes.get_querier(), page.tenants, query["from"], query["until"], label))
-    found, cores = usage.services, usage.cores
-    counting = _counting(page, query["from"], query["until"])
-    _, key = _ORDERS.get(page.given.get("sort", ""), _ORDERS["cores"])
-    risen = sorted((one for one in found if one.reasons(cores)), key=lambda one: -one.cores.rise)
+def service_table(page: FleetPage) -> dict[str, Any]:
+    """Return the context of the table."""
+    found = read_services(page.reader, page.selection)
+    order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
+    order = order if order in _ORDERS else "cores"
+    found.sort(key=lambda one: (-(_ORDERS[order](one) or 0), one.name.casefold()))
     return {
-        "cores": shown_cores(cores),
-        "memory": "" if usage.memory is None else quantity(round(usage.memory), "bytes"),
-        "since": datetime.fromtimestamp(usage.cores_from_ms / 1000, UTC),
-        "until": datetime.fromtimestamp(query["until"] / 1000, UTC),
-        "has_memory": any(one.memory.now is not None for one in found),
-        "orders": {name: title for name, (title, _) in _ORDERS.items()},
-        "first": [
-            (one.name, _comparison(page, one, query["from"], query["until"], label), "; it ".join(one.reasons(cores)))
-            for one in risen[:_FIRST]
-        ],
-        "rows": [_row(page, one, cores, counting) for one in sorted(found, key=key)],
-        "libraries": page.link("/libraries", {}),
-        "size": f"0 0 {sparklines.WIDTH} {sparklines.HEIGHT}",
+        "rows": [_row(page, one) for one in found],
+        "has_calls": any(one.stats("").calls for one in found),
+        "order": order,
+        "size": sparklines.VIEW_BOX,
+        "week_address": page.link("/overview", {"from": "now-7d"}),
     }
 
 
-def _counting(page: FleetPage, from_ms: int, until_ms: int) -> Container[str] | None:
-    """Return the services that have call counts.
+def service_figures(one: ServiceSummary, release: str) -> dict[str, Any]:
+    """Format the figures that the home page and the service page share."""
+    rollback = one.current.rollback
+    return {
+        **call_figures(one.stats(release)),
+        "is_failing": bool(one.stats(release).failures),
+        "rate": shown_number(one.calls_per_second),
+        "cores": shown_cores(one.cores),
+        "memory": shown_bytes(one.memory),
+        "is_heap": one.memory is not None and one.types.memory == one.types.heap,
+        "last_seen": as_datetime(one.end_ms) if one.has_stopped else None,
+        "withdrawn": rollback.withdrawn if rollback else "",
+        "released": next((as_datetime(at_ms) for at_ms, name in one.deployments if name == release), None),
+    }
 
-    Returns None if counter metrics are configured, because any service could then have counts.
-    """
-    if processes.get_limits(page.tenants[0]).call_metrics:
-        return None
-    counts = Selection(page.tenants, (), CALLS, from_ms, until_ms)
-    return processes.get_querier().label_values(counts, LABEL_SERVICE_NAME).value
 
-
-def _row(page: FleetPage, one: ServiceUsage, cores_of_all: float, counting: Container[str] | None) -> dict[str, Any]:
-    times = {name: page.given.get(name) for name in ("from", "until")}
-
-    def explore(type_id: str) -> str:
-        return page.link("/explore", {"query": _selector(one), "type": type_id, **times})
-
-    text = f"{one.name} {one.release}"
-    row: dict[str, Any] = {
+def _row(page: FleetPage, one: ServiceSummary) -> dict[str, Any]:
+    text = f"{one.name} {one.current.value}"
+    return {
+        **service_figures(one, one.current.value),
         "name": one.name,
+        "release": one.current.value,
         "text": text,
         "is_hidden": page.hides(text),
-        "address": explore(one.cpu_type or one.memory_type),
-        "release": one.release,
-        "is_new": bool(one.previous_release),
+        "address": page.onward("/service", service=one.name),
+        "memory_address": page.onward("/service", service=one.name, tab="memory") if one.memory else "",
+        "line": "" if one.cores is None else _cpu_line(one),
     }
-    if one.rollback is not None:
-        row["withdrawn"] = one.rollback.withdrawn
-        row["rolled_back_at"] = datetime.fromtimestamp(one.rollback.at_ms / 1000, UTC)
-    if one.cores.now is not None:
-        row["cores"] = _amount(one.cores, one.cores_by_step, shown_cores(one.cores.now))
-        row["share"] = shown_share(one.cores.now, cores_of_all)
-        if counting is None or one.name in counting:
-            row["calls_address"] = page.link("/calls", {"query": _selector(one), **times})
-    if one.memory.now is not None:
-        row["memory"] = _amount(one.memory, one.memory_by_step, quantity(round(one.memory.now), "bytes"))
-        row["memory_address"] = explore(one.memory_type)
-    return row
 
 
-def _amount(amount: Amount, steps: Sequence[float | None], shown: str) -> dict[str, Any]:
-    if amount.before:
-        percent = round(100 * amount.rise / amount.before)
-        change = f"{percent:+} %".replace("-", "\N{MINUS SIGN}") if percent else "0 %"
-    else:
-        change = "no baseline" if amount.before is None else "from 0"
-    line = sparklines.line(steps, max((one for one in steps if one is not None), default=0))
-    return {"now": shown, "change": change, "has_risen": amount.has_risen, "line": line}
-
-
-def _selector(one: ServiceUsage, *more: Matcher) -> str:
-    return selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.name), *more))
-
-
-def _comparison(page: FleetPage, one: ServiceUsage, from_ms: int, until_ms: int, label: str) -> str:
-    """Return the URL of a diff between a service's older and newer release.
-
-    If there are no two releases to compare, the diff compares the range with the preceding period.
-    """
-    before_ms = 2 * from_ms - until_ms
-    older, newer = (one.release, one.rollback.withdrawn) if one.rollback else (one.previous_release, one.release)
-    if older:
-        left, right = (_selector(one, Matcher(label, "=", name)) for name in (older, newer))
-        sides = {"left": (left, before_ms, until_ms), "right": (right, before_ms, until_ms)}
-    else:
-        sides = {"left": (_selector(one), before_ms, from_ms), "right": (_selector(one), from_ms, until_ms)}
-    parameters = {
-        f"{side}_{name}": value
-        for side, values in sides.items()
-        for name, value in zip(("query", "from", "until"), values, strict=True)
-    }
-    has_more_cores = one.cores.has_risen and one.cpu_type
-    type_id = one.cpu_type if has_more_cores else one.memory_type
-    return page.link("/diff", {"type": type_id, **parameters, "from": before_ms, "until": until_ms})
+def _cpu_line(one: ServiceSummary) -> str:
+    """Draw the CPU time from the steps that were already read, spreading each evenly over its length."""
+    grid, steps = TimeGrid.of(one), one.activity.totals()
+    ends = np.cumsum([total for _, total in steps], dtype=np.float64)
+    times, sums = np.ravel([step for step, _ in steps]), np.repeat(np.append(0, ends), 2)[1:-1]
+    values = np.diff(np.interp(grid.start_ms + grid.step_ms * np.arange(grid.steps + 1), times, sums))
+    return sparklines.line(values.tolist(), values.max(initial=0))

@@ -11,11 +11,9 @@ from django.utils import timezone
 
 #: For each page: its ``nav`` name, its title in the navigation bar, and its URL name.
 NAVIGATION = (
-    ("home", "Today", "home"),
+    ("home", "Services", "overview"),
     ("explore", "Explore", "explore"),
     ("graph", "Metrics", "graph"),
-    ("overview", "Services", "overview"),
-    ("calls", "Cost per call", "calls-page"),
     ("libraries", "Libraries", "libraries"),
     ("alerts", "Alerts", "alerts"),
     ("report", "Report", "report-page"),
@@ -29,10 +27,15 @@ NAVIGATION = (
     ("docs", "API", "api-docs"),
     ("admin", "Admin", "admin:index"),
 )
-#: Pages shown directly in the navigation bar. The others are in the menu, in the groups below.
-MAIN_PAGES = ("home", "explore", "graph", "diff", "upload")
+#: Pages shown directly in the navigation bar. Each has the pages that are opened from it.
+MAIN_PAGES = {
+    "home": ("service", "endpoint", "libraries", "report"),
+    "alerts": (),
+    "explore": ("diff", "upload"),
+    "graph": (),
+}
+#: The groups of the Settings menu.
 MENU_GROUPS = (
-    ("Fleet", ("overview", "calls", "libraries", "alerts", "report")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )
@@ -47,7 +50,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
     user: Any = getattr(request, "user", None)
     may_see_all = not settings.ACCESS_ENABLED or (user is not None and user.is_staff)
     return {
-        "navigation": [shown[name] for name in MAIN_PAGES],
+        "navigation": [(*shown[name], children) for name, children in MAIN_PAGES.items()],
         "menu": [(title, pages) for title, pages in groups if pages],
         "health_page": "status" if may_see_all else "ready",
         "base_path": settings.BASE_PATH,

@@ -8,6 +8,7 @@ from typing import Final
 #: Size of a sparkline in SVG user units.
 WIDTH: Final = 120
 HEIGHT: Final = 32
+VIEW_BOX: Final = f"0 0 {WIDTH} {HEIGHT}"
 
 
 def line(values: Sequence[float | None], most: float) -> str:

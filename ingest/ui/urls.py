@@ -6,14 +6,16 @@ from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path
 
-from ingest.ui import attention, calls, libraries, reports, services, sign_in, views
+from ingest.ui import attention, calls, endpoint, libraries, reports, service, sign_in, views
 
 urlpatterns = [
     path("", attention.home, name="home"),
     path("aside", attention.aside, name="put-aside"),
     path("explore", views.explore, name="explore"),
     path("graph", views.graph, name="graph"),
-    path("overview", services.services, name="overview"),
+    path("overview", attention.overview, name="overview"),
+    path("service", service.service, name="service"),
+    path("endpoint", endpoint.endpoint, name="endpoint"),
     path("calls", calls.calls, name="calls-page"),
     path("libraries", libraries.libraries, name="libraries"),
     path("report", reports.report, name="report-page"),

@@ -56,7 +56,7 @@ PRELOADED = (
     "ingest.distributor.push", "ingest.distributor.reroute", "ingest.inbox.documents", "ingest.ingester.service",
     "ingest.ingester.store", "ingest.profiles.exports.formats", "ingest.profiles.formats.import_file",
     "ingest.metrics.otlp.metrics", "ingest.profiles.tenant_limits.limit_report", "ingest.promql.evaluate",
-    "ingest.querier.costs", "ingest.querier.history", "ingest.querier.occurrences", "ingest.querier.overview",
+    "ingest.querier.costs", "ingest.querier.history", "ingest.querier.occurrences", "ingest.performance.overview",
     "ingest.querier.profile_metrics", "ingest.releases.notification", "ingest.releases.detection",
     "ingest.querier.service", "ingest.retention.preview", "ingest.retention.service", "ingest.rules.evaluation",
     "ingest.rules.payloads", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.config.checks",

@@ -14,7 +14,7 @@ import { FunctionPanel } from './function_panel.js';
 import { Loader } from './loader.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
-import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText, sourceNote } from './origins.js';
+import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText, showCodeSwitch, sourceNote } from './origins.js';
 import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
@@ -129,6 +129,7 @@ async function load() {
   const wrong = rangeError(state.values, Date.now());
   if (wrong) { setNotices('form', [['bad', wrong]]); showStatus('failed'); return; }
   setNotices('form', originsNotices(state.values, go));
+  showCodeSwitch(state.values, go);
   showStatus('loading');
   try {
     if (!isInitialised && await chooseComparison() === undefined) { showCancelled(); return; }
@@ -139,7 +140,7 @@ async function load() {
     current = { ...resolved, type: state.values.type };
     fillForm(current);
     if (current.type) {
-      keepInMenu(comparedAs(state.values, Date.now()));
+      keepInMenu({ ...comparedAs(state.values, Date.now()), code: state.values.code });
       const graph = loadGraph(current);
       loadTimeline(current);
       types ??= listTypesIn(resolved);

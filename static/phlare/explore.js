@@ -2,7 +2,7 @@
 import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
-import { bandText, byPreference, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
+import { bandText, byPreference, initialCode, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
 import { DEFAULTS, aroundSelection, bandOf, chartRequest, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters, traceOf } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
@@ -14,7 +14,7 @@ import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
 import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
-import { offerOrigins, originsNotices, sourceNote } from './origins.js';
+import { offerOrigins, originsNotices, showCodeSwitch, sourceNote } from './origins.js';
 import { $, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { poll } from './poller.js';
@@ -225,7 +225,7 @@ const loaded = () => showStatus('loaded', `Updated ${clock(Date.now())}`);
 /** Select the initial service and profile type. @returns whether there is any data */
 function chooseInitial() {
   const first = initialState(state.values, services.types, services.favourites);
-  if (first) state.set(first, { replace: true });
+  if (first) state.set({ ...first, code: initialCode(state.values, typesOf(services.types, first.query)) }, { replace: true });
   controls();
   return Boolean(first);
 }
@@ -422,8 +422,11 @@ function controls() {
   $('refresh-every').value = values.refresh;
   $('refresh-every').disabled = !isRelative(values);
   picker.show(values);
+  showCodeSwitch(values, change);
   $('metric-link').textContent = values.metric || 'Plot a metric';
   $('metric-link').href = $('to-graph').href = withParameters(address('/graph'), { query: values.metric, from: values.from, until: values.until, sel: values.sel, tenant: tenant() });
+  $('service-link').hidden = !serviceOf(values.query);
+  $('service-link').search = withParameters('', { service: serviceOf(values.query), from: values.from, until: values.until, tenant: tenant() });
   labels.show(values.query);
   services.pick(serviceOf(values.query));
   const inner = innerRange(values.sel, range()), selected = selectedRange(values.sel);

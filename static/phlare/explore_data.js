@@ -6,7 +6,7 @@ import { parseSelector, quoted } from './selector.js';
 
 const LIST = new Intl.ListFormat('en-GB');
 const PREFERRED_TYPES = ['process_cpu:cpu:', 'process_cpu:', 'wall:wall:', 'wall:', 'memory:inuse_space:', 'memory:'];
-const COUNT_TYPES = /^(calls|sql|stalls):/;
+const COUNT_TYPES = /^(calls|call_\w+|sql|stalls):/;
 
 /** Group profile types by service. @returns Map of service -> Set of type ids, sorted by name */
 export function servicesOf(series) {
@@ -34,6 +34,14 @@ export function typesOf(services, query) {
 
 /** Sort profile types with the most commonly used first, and the counts of calls, queries and stalls last. */
 export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types.filter((id) => !COUNT_TYPES.test(id)), ...types])];
+
+/**
+ * The initial state of the code switch: "My code" for a service whose requests `phlare run` times, because their stacks
+ * begin with dozens of framework frames. A URL that names frames is left as it is.
+ */
+export function initialCode({ code, fn, steps, q, focus, frames }, types) {
+  return code || (!(fn || steps || q || focus || frames) && types.some((id) => id.startsWith('calls:duration:')) ? 'own' : '');
+}
 
 /** The initial profile type. */
 export const preferredType = (types) => byPreference(types)[0] ?? '';

@@ -6,6 +6,7 @@ import { PROCESS_LABELS, profilesOf, rangeParameters, ruleFile, splitAtError, sp
 import { allowedScopes } from './identity.js';
 import { labelList } from './label_list.js';
 import { Loader } from './loader.js';
+import { linkMenu } from './menu_links.js';
 import { metricParameters } from './metric_strip.js';
 import { $, address, cell, element, failure, getJson, getPartial, numberCell, showNotices, showStatus, tenant, withParameters } from './page.js';
 import * as promql from './promql_completion.js';
@@ -46,6 +47,7 @@ async function load() {
   $('create-rule').disabled = true;
   $('syntax-error').hidden = true;
   picker.show(values);
+  linkMenu({ from: values.from, until: values.until });
   showNotices([], $('outcome'));
   showNotices(wrong ? [['bad', wrong]] : []);
   showStatus('loading');

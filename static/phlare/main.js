@@ -4,13 +4,13 @@ import { onDemand } from './on_demand.js';
 import './shell.js';
 
 const PAGES = {
-  home: () => import('./attention.js'),
+  home: () => import('./fleet.js'),
   explore: () => import('./explore.js'),
   diff: () => import('./diff.js'),
   upload: () => import('./upload.js'),
-  overview: () => import('./overview.js'),
-  calls: () => import('./overview.js'),
-  libraries: () => import('./overview.js'),
+  service: () => import('./fleet.js'),
+  endpoint: () => import('./fleet.js'),
+  libraries: () => import('./fleet.js'),
   inbox: () => import('./inbox.js'),
   start: () => import('./start.js'),
   ring: () => import('./ring.js'),

@@ -1,28 +1,26 @@
-// Adds the page's tenant to the navigation links, and this tab's last query to the Explore and Diff links.
+// Adds the page's tenant to the navigation links, and this tab's last time range and query to those with `data-keeps`.
 import { tenant, withParameters } from './page.js';
 
 const STORE = 'phlare-looked-at';
-let looked = null; // this page's query, as URL parameters of the explore page
 
-/** The last viewed query of this page's tenant. */
-function lookedAt() {
+/** Merge changes into the last viewed state of this page's tenant, as URL parameters of the explore page. */
+function lookedAt(changes) {
   try {
-    if (looked) sessionStorage.setItem(STORE, JSON.stringify({ of: tenant(), looked }));
     const stored = JSON.parse(sessionStorage.getItem(STORE));
-    return stored?.of === tenant() ? stored.looked : {};
-  } catch { return looked ?? {}; } // without storage, links of this page alone know
+    const looked = { ...(stored?.of === tenant() && stored.looked), ...changes };
+    if (changes) sessionStorage.setItem(STORE, JSON.stringify({ of: tenant(), looked }));
+    return looked;
+  } catch { return changes ?? {}; } // without storage, only the links of this page get the state
 }
 
-export function linkMenu() {
-  const last = lookedAt();
-  for (const link of document.querySelectorAll('.top a[href]')) {
+/** Update the links. @param [changes] the page's `from` and `until`, and optionally its `query`, `type` and `code` */
+export function linkMenu(changes) {
+  const last = lookedAt(changes), parameters = { query: last, range: { from: last.from, until: last.until } };
+  for (const link of document.querySelectorAll('.top a[href], a[data-keeps]')) {
     if (link.pathname.includes('/admin/')) continue;
-    link.href = withParameters(link.pathname, { ...('keeps' in link.dataset ? last : {}), tenant: tenant() });
+    link.href = withParameters(link.pathname, { ...parameters[link.dataset.keeps], tenant: tenant() });
   }
 }
 
 /** Store a query with its profile type and range for use in the navigation links. */
-export function keepInMenu({ query, type, from, until }) {
-  looked = { query, type, from, until };
-  linkMenu();
-}
+export const keepInMenu = ({ query, type, from, until, code }) => linkMenu({ query, type, from, until, code });

@@ -3,12 +3,12 @@
 import { visible } from './frame_name.js';
 import { opens } from './menu.js';
 import { onDemand } from './on_demand.js';
-import { element, failure, noticeElement } from './page.js';
+import { $, element, failure, noticeElement } from './page.js';
 
 /** Page state, with the API's parameter names. An origin is `library:NAME` or `file:PATH`. */
-export const ALL_ORIGINS = { hide: [], focus: '', frames: '' };
+export const ALL_ORIGINS = { hide: [], focus: '', frames: '', code: '' };
 
-export const originsOf = ({ hide, focus, frames }) => ({ hide, focus, frames });
+export const originsOf = ({ hide, focus, frames, code }) => ({ hide, focus, frames, code });
 
 /** Describe the active filters; empty if there are none. */
 export function originsText({ hide, focus, frames }) {
@@ -21,12 +21,21 @@ export function originsText({ hide, focus, frames }) {
 }
 
 /** A caveat for source lines, to which the filters do not apply; empty if there are no filters. */
-export const sourceNote = (values) => originsText(values) && 'These lines cover all calls, regardless of the library and file filters.';
+export const sourceNote = (values) => (originsText(values) && 'These lines cover all calls, regardless of the library and file filters.')
+  || (values.code === 'own' ? 'In these lines, Self excludes library calls.' : '');
+
+/** Show the state of the "My code / Everything" switch. Switching drops the steps, because they name frames. */
+export function showCodeSwitch({ code }, change) {
+  for (const button of $('code').children) {
+    button.ariaPressed = (button.value === 'own') === (code === 'own');
+    button.onclick = () => change({ code: button.value, steps: '' });
+  }
+}
 
 /** The notices about the active filters. */
 export function originsNotices(values, change) {
   const text = originsText(values);
-  const showAll = () => change({ ...ALL_ORIGINS, ...(values.frames && { steps: '', fn: '' }) });
+  const showAll = () => change({ ...ALL_ORIGINS, ...((values.frames || values.code) && { steps: '', fn: '' }) });
   return text ? [['info', text, element('button', { onclick: showAll }, 'Show all functions')]] : [];
 }
 

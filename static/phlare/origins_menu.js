@@ -48,7 +48,7 @@ export class OriginsMenu {
     this.list.replaceChildren();
     this.note.textContent = 'Loading…';
     try {
-      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', frames: kind, limit: MOST_LISTED }, signal));
+      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', code: '', frames: kind, limit: MOST_LISTED }, signal));
       this.draw();
     } catch (error) {
       if (!signal.aborted) this.note.replaceChildren(noticeElement(failure('Could not load the list', error, () => this.load())));

@@ -5,11 +5,14 @@ import { element } from './page.js';
 const TITLES = new Map(Object.entries({
   'process_cpu:cpu': 'CPU', 'process_cpu:samples': 'CPU samples',
   'wall:wall': 'Wall time', 'wall:sample': 'Wall time samples', 'wall:samples': 'Wall time samples', 'off_cpu:off_cpu': 'Off-CPU time', 'offcpu:offcpu': 'Off-CPU time',
-  'memory:inuse_space': 'Memory in use', 'memory:inuse_peak_space': 'Peak memory', 'memory:inuse_objects': 'Objects in use', 'memory:alloc_space': 'Allocated memory', 'memory:alloc_objects': 'Allocated objects',
+  'memory:inuse_space': 'Memory in use', 'memory:inuse_resident_space': 'Resident memory', 'memory:inuse_peak_space': 'Peak memory', 'memory:inuse_objects': 'Objects in use', 'memory:alloc_space': 'Allocated memory', 'memory:alloc_objects': 'Allocated objects',
   'memory:alloc_in_new_tlab_bytes': 'Allocated memory (new TLAB)', 'memory:alloc_in_new_tlab_objects': 'Allocated objects (new TLAB)',
   'mutex:delay': 'Lock wait time', 'mutex:contentions': 'Lock contentions', 'lock_hold:hold': 'Lock hold time', 'lock_hold:releases': 'Lock releases',
   'block:delay': 'Blocked time', 'block:contentions': 'Blocking events', 'goroutine:goroutine': 'Goroutines', 'goroutines:goroutine': 'Goroutines', 'exceptions:exceptions': 'Exceptions',
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
+  'call_durations:calls': 'Duration histogram (count)', 'call_durations:duration': 'Duration histogram (duration)',
+  'call_failures:failures': 'Failed calls (count)', 'call_failures:duration': 'Failed calls (duration)',
+  'call_samples:wall': 'Slow and failed calls (wall time)', 'call_samples:cpu': 'Slow and failed calls (CPU)', 'call_samples:calls': 'Slow and failed calls (count)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
 }));

@@ -7,8 +7,6 @@ import time
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import fits_its_width, picture, screens
-from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import CHECKOUT, explore, has_state, loaded
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
@@ -18,16 +16,14 @@ TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 
 
 def test_a_route_leads_to_its_queries_per_call(page: Page) -> None:
-    page.goto("/overview")
-    page.get_by_role("link", name="Cost per call of tracking").click()
-    for name in screens(page):
-        assert fits_its_width(page)
-        assert violations(page) == []
-        picture(page, f"calls-{name}")
-    queries = page.locator("#handlers tr", has_text="/parcels/{number}").locator("[data-title=Queries] a")
-    expect(queries).to_have_text(re.compile(r"^(1|1\.0\d|0\.99\d)$"))
-    queries.click()
+    page.goto("/service?service=tracking")
+    row = page.get_by_role("row", name="/parcels/{number}")
+    expect(row.locator("[data-figure=queries]")).to_have_text(re.compile(r"^(1|1\.0\d|0\.99\d)$"))
+    row.get_by_role("link", name="/parcels/{number}").click()
+    page.get_by_role("link", name="Flame graph", exact=True).click()
     loaded(page)
+    page.get_by_label("Profile type", exact=True).select_option("SQL queries (count)")
+    page.get_by_role("button", name="Per call", exact=True).click()
     expect(page.locator("#facts")).to_have_text(re.compile(r"^(1|1\.0\d|0\.99\d) per call in [\d,]+ calls"))
     page.get_by_role("button", name="Per call", exact=True).click()
     expect(page.locator("#facts")).to_contain_text("profiles")

@@ -83,6 +83,10 @@ class Shop:
                 held[second] = held.get(second, 0) + one.value
         return sum(held.values()) / len(held)
 
+    def memory_at(self, minutes_ago: int, **labels: str) -> int:
+        second = self.now - 60 * minutes_ago
+        return sum(one.value for one in self._selected("memory", labels) if one.second <= second < one.second + 60)
+
     def _seconds(self, minutes: tuple[int, int]) -> range:
         return range(self.now - 60 * minutes[0], self.now - 60 * minutes[1])
 
@@ -205,9 +209,10 @@ def test_pages_agree_on_the_memory_of_a_stopped_service(page: Page, shop: Shop) 
     expect_graph(page, pods["payments-b"])
     expect_diff(page, MEMORY, times, {selector(service_name=name): amount for name, amount in services.items()})
     page.goto(f"/overview?{urlencode(times)}")
-    for name, amount in services.items():
-        expect(page.get_by_role("row", name=name).locator(".number a")).to_have_text(amount)
-    expect(page.locator("#services-title")).not_to_contain_text("in use")
+    held = shop.memory_at(minutes[1], service_name="checkout")
+    expect(page.get_by_role("row", name="checkout").locator("[data-figure=memory]")).to_have_text(memory_text(held))
+    expect(page.get_by_role("row", name="payments")).to_contain_text("last seen")
+    expect(page.get_by_role("row", name="payments")).not_to_contain_text("iB")
 
 
 def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Shop) -> None:
@@ -219,7 +224,8 @@ def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Sh
     expect_graph(page, total)
     expect_legend(page, services)
     page.goto(f"/overview?{urlencode(times)}")
-    expect(page.locator("#services-title")).to_contain_text(f"{total} in use")
+    held = shop.memory_at(minutes[1], service_name="payments")
+    expect(page.get_by_role("row", name="payments").locator("[data-figure=memory]")).to_have_text(memory_text(held))
     page.goto(f"/report?{urlencode({**times, 'service': 'checkout'})}")
     expect(page.locator(".figures")).to_contain_text(services["checkout"])
     cores = shop.cpu_seconds(minutes, service_name="checkout") / 3600
@@ -241,9 +247,8 @@ def test_pages_agree_on_cpu_in_a_range_that_starts_before_the_first_profile(page
     cores = {"checkout": f"{seconds['checkout'] / period:.3f}", "billing": f"{seconds['billing'] / period:.3f}"}
     total = f"{sum(seconds.values()) / period:.2f} cores"
     page.goto(f"/overview?{urlencode(times)}")
-    expect(page.locator("#services-title")).to_contain_text(total)
     for name, amount in cores.items():
-        expect(page.get_by_role("row", name=name).locator(".cores")).to_have_text(amount)
+        expect(page.get_by_role("row", name=name).locator("[data-figure=cores]")).to_have_text(amount)
     page.goto(f"/libraries?{urlencode({**times, 'by': 'function'})}")
     expect(page.locator("#headline")).to_contain_text(total)
     page.get_by_role("link", name="work", exact=True).click()
@@ -262,10 +267,8 @@ def test_pages_agree_on_the_time_of_a_rollback_in_utc_and_local_time(page: Page,
         page.goto("/")
         # The release was withdrawn before the first analysis, so the home page has nothing to report or to retract.
         expect(page.locator(".finding", has_text="checkout")).to_have_count(0)
-        picture(page, "figures-today")
-        page.goto("/overview")
         expect(page.get_by_role("row", name="checkout")).to_contain_text(
-            f"1.4.0 rolled back from 1.5.0 at {at:%b} {at.day}, {at:%H:%M}"
+            re.compile(f"1.4.0 rolled back from 1.5.0 at ({at:%b} {at.day}, )?{at:%H:%M}")
         )
         picture(page, "figures-services")
         explore(page, query=selector(service_name="checkout"), type=CPU, **times)

@@ -45,7 +45,7 @@ def test_the_menu_returns_to_the_last_viewed_selection(page: Page) -> None:
     query = '{service_name="storefront"}'
     explore(page, query=query, type=WALL, **{"from": "now-30m"})
     menu = page.get_by_role("navigation", name="Pages")
-    menu.get_by_role("link", name="Diff").click()
+    page.get_by_role("link", name="Diff", exact=True).click()
     has_state(page, left_query=query, right_query=query, type=WALL)
     loaded(page)
     expect(page.locator("#notices .notice.warn")).to_have_count(0)
@@ -68,11 +68,23 @@ def test_a_service_on_the_services_page_leads_to_its_graph(page: Page) -> None:
     page.goto(f"/overview?{hour}")
     checkout = page.get_by_role("row", name="checkout")
     expect(checkout).to_contain_text(release)
-    expect(checkout).to_contain_text("no baseline")  # the demo has one hour
     checkout.get_by_role("link", name="checkout").click()
-    has_state(page, query=CHECKOUT, type=CPU)
+    expect(page.locator("#breakdown")).to_contain_text("authorize_payment")
+    page.get_by_role("link", name="Flame graph", exact=True).click()
+    has_state(page, query=CHECKOUT, type=CPU, until=str(until_ms))
     loaded(page)
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
+
+
+def test_the_time_range_follows_the_user_across_pages(page: Page) -> None:
+    page.goto("/")
+    page.get_by_role("button", name="Last hour").click()
+    page.get_by_role("button", name="Last 3 hours").click()
+    has_state(page, **{"from": "now-3h"})
+    for name in ("tracking", "Queries", "Explore", "Metrics", "Services", "Libraries"):
+        with page.expect_navigation():
+            page.get_by_role("link", name=name, exact=True).first.click()
+        expect(page.locator("#range")).to_have_text("Last 3 hours")
 
 
 def test_table_and_tree_follow_the_zoomed_frame(page: Page) -> None:

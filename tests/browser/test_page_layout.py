@@ -17,8 +17,7 @@ PAGES = [
     "",
     "explore",
     "graph",
-    "overview",
-    "calls",
+    "service?service=catalog",
     "libraries",
     "alerts",
     "report",
@@ -69,7 +68,7 @@ def settled(page: Page, path: str) -> None:
 def test_each_page_fits_every_screen_and_has_no_serious_axe_violation_in_either_theme(
     open_page: OpenPage, path: str
 ) -> None:
-    name = path.replace("/", "-").strip("-") or "today"
+    name = path.partition("?")[0].replace("/", "-").strip("-") or "home"
     page = open_page(theme="dark", size=PHONE)
     settled(page, path)
     if path not in WITHOUT_TITLE:

@@ -29,27 +29,14 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
         return found
 
     expect(page.locator("#health")).to_have_text("Healthy")
-    assert names(8) == ["phlareweb", "Healthy", "Today", "Explore", "Metrics", "Diff", "Upload", "More"]
+    assert names(7) == ["phlareweb", "Healthy", "Services", "Alerts", "Explore", "Metrics", "Settings"]
     page.keyboard.press("Enter")
-    assert names(12) == [
-        "Services",
-        "Cost per call",
-        "Libraries",
-        "Alerts",
-        "Report",
-        "Get started",
-        "Inbox",
-        "Limits",
-        "API",
-        "Status",
-        "Ring",
-        "Admin",
-    ]
+    assert names(7) == ["Get started", "Inbox", "Limits", "API", "Status", "Ring", "Admin"]
     page.keyboard.press("Escape")
     expect(page.locator("#menu summary")).to_be_focused()
     expect(page.get_by_role("link", name="Limits")).to_be_hidden()
     page.keyboard.press("Enter")
-    assert names(8)[-1] == "Limits"
+    assert names(3)[-1] == "Limits"
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("/limits$"))
 

@@ -53,8 +53,7 @@ def test_the_demo_report_shows_the_regressed_function_its_flame_graphs_and_its_s
     page: Page, offline: Page, tmp_path: Path
 ) -> None:
     page.goto("/")
-    page.locator("#menu summary").click()
-    page.get_by_role("link", name="Report").click()
+    page.get_by_role("link", name="Report", exact=True).click()
     page.get_by_label("Service").select_option("checkout")
     page.get_by_role("button", name="Show").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("checkout: a week")

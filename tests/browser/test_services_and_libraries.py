@@ -28,6 +28,7 @@ def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:
 def test_a_function_of_all_services_leads_to_its_lines(page: Page) -> None:
     page.goto("/libraries")
     page.get_by_label("List").select_option("Functions")
+    expect(page.get_by_label("List")).to_be_focused()
     page.get_by_role("link", name="edit_distance").click()
     page.locator("#services-costs").get_by_role("link", name="checkout").click()
     expect(page.locator(".sandwich-heading")).to_contain_text("edit_distance")
@@ -35,14 +36,11 @@ def test_a_function_of_all_services_leads_to_its_lines(page: Page) -> None:
 
 
 def test_the_service_filter_persists_when_the_sort_order_changes(page: Page) -> None:
-    page.goto("/overview")
-    for name in screens(page):
-        picture(page, f"services-{name}")
-    expect(page.get_by_role("row", name="catalog").locator("path")).to_have_count(2)
+    page.goto("/")
+    expect(page.get_by_role("row", name="catalog").locator("path")).to_have_count(1)
     page.get_by_label("Filter").press_sequentially("C")
-    page.get_by_label("Order").select_option("Name")
+    page.get_by_role("link", name="Service", exact=True).click()
     has_state(page, q="C", sort="name")
-    expect(page.get_by_label("Order")).to_be_focused()
     # Other tests add services to the same cluster.
     expect(page.get_by_role("rowheader")).to_contain_text(["catalog", "checkout"])
     expect(page.get_by_role("rowheader", name="storefront")).to_have_count(0)

@@ -84,9 +84,9 @@ def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(
                 fmean(one.route.queries for one in calls)
             )
 
-        for path, parameters in (("/calls", {}), ("/report", {"service": "shop"})):
-            page = Client().get(path, {**RANGE, **parameters}).content.decode()
-            assert "0 → 41 queries (slower)" in page
+        for path, change in (("/service", "41 queries"), ("/report", "0 → 41 queries (slower)")):
+            page = Client().get(path, {**RANGE, "service": "shop"}).content.decode()
+            assert change in page
             assert "/&lt;b&gt;search" in page
             assert SEARCH.name not in page
 
@@ -119,5 +119,5 @@ def test_cpu_time_without_call_counts_is_excluded_from_the_cost_per_call(tmp_pat
         for query in ('{service_name="shop", pod="old"}', '{service_name="uncounted"}'):
             assert per_call(deployment, query)[0] is None
             assert get(deployment, "calls", query=query)["handlers"] == []
-            assert "No calls were counted" in Client().get("/calls", {**RANGE, "query": query}).content.decode()
+            assert "No calls were counted" in Client().get("/calls", {**RANGE, "query": query}, follow=True).text
         assert Client().get("/api/v1/calls", RANGE).status_code == 400

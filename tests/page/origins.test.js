@@ -4,7 +4,7 @@ import { DEFAULTS, comparison, topParameters } from '../phlare/explore_query.js'
 import { ALL_ORIGINS, originsOf, originsText } from '../phlare/origins.js';
 import { originRows, toggled } from '../phlare/origins_menu.js';
 
-const CHOSEN = { hide: ['library:json', 'file:C:\\app.py'], focus: 'library:re', frames: 'file' };
+const CHOSEN = { hide: ['library:json', 'file:C:\\app.py'], focus: 'library:re', frames: 'file', code: 'own' };
 
 test('a second click on Hide or Focus undoes the first', () => {
   assert.deepEqual(toggled(CHOSEN, 'hide', 'library:json'), { hide: ['file:C:\\app.py'] });

@@ -12,6 +12,7 @@ from ingest.adapters.alerting import attention_records
 from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.watch import AttentionState
 from ingest.wiring import processes
+from tests.support.reading.memory_sources import MemorySources
 from tests.support.site.fakes import FixedInbox
 
 pytestmark = pytest.mark.django_db
@@ -21,7 +22,7 @@ HOSTILE = "<script>alert(1)</script>"
 @pytest.fixture
 def inbox() -> Iterator[FixedInbox]:
     made = FixedInbox()
-    with processes.override(inbox=made):
+    with processes.override(inbox=made, querier=MemorySources().querier()):
         yield made
 
 

@@ -21,7 +21,8 @@ PAGES = [
     "/explore",
     "/graph",
     "/overview",
-    "/calls",
+    "/service",
+    "/endpoint",
     "/libraries",
     "/alerts",
     "/diff",
@@ -85,8 +86,10 @@ def test_the_admin_policy_allows_inline_scripts_and_defaults_to_same_origin(clie
     assert found["default-src"] == ["'self'"]
 
 
-@pytest.mark.parametrize("path", [path for path in PAGES if path != "/"])
-def test_the_navigation_bar_marks_the_current_page(client: Client, path: str) -> None:
-    page = client.get(path).content.decode()
-    (current,) = re.findall(r'<a href="([^"]+)" aria-current="page"', page)
-    assert current == path
+@pytest.mark.django_db
+@pytest.mark.parametrize("path", PAGES)
+def test_the_navigation_bar_marks_the_current_page_or_the_one_that_leads_to_it(client: Client, path: str) -> None:
+    parents = dict.fromkeys(("/", "/service", "/endpoint", "/libraries"), "/overview")
+    parents |= dict.fromkeys(("/diff", "/upload"), "/explore")
+    (current,) = re.findall(r'<a href="([^"]+)" aria-current=', client.get(path).text.partition("<main")[0])
+    assert current == parents.get(path, path)

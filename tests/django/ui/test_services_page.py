@@ -1,12 +1,10 @@
-"""The Services page is complete without scripts: sorted, filtered, and with growing services first."""
+"""The table of services is sorted and filtered without scripts."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
 from datetime import datetime
-from html import unescape
-from urllib.parse import parse_qs, urlsplit
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -15,8 +13,10 @@ from django.test import Client
 from ingest.ui.time_zone import COOKIE
 from ingest.wiring import processes
 from tests.support.reading.memory_sources import NOW_MS
-from tests.support.site.fakes import default_settings
-from tests.unit.querier.test_overview import START_MS, Fleet, rolled_back
+from tests.support.site.fakes import FixedInbox, default_settings
+from tests.unit.performance.test_overview import START_MS, Fleet, rolled_back
+
+pytestmark = pytest.mark.django_db
 
 
 @pytest.fixture
@@ -26,8 +26,8 @@ def shown() -> Iterator[Callable[..., str]]:
     for hours_ago, version in ((1, "1.4"), (0, "1.5")):
         fleet.ran("<b>large", 4, hours_ago)
         fleet.ran("shop", 2 - hours_ago, hours_ago, version=version)
-    fleet.held("cache", 1 << 20)
-    with processes.override(querier=fleet.sources.querier(), tenant_settings=default_settings()):
+    fleet.held("cache", 1 << 20, minutes=0)
+    with processes.override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
         yield (
             lambda **parameters: (
                 Client().get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content.decode()
@@ -43,7 +43,7 @@ def names(page: str) -> list[str]:
     ("parameters", "listed"),
     [
         ({}, ["&lt;b&gt;large", "shop", "cache"]),
-        ({"sort": "cores-growth"}, ["shop", "&lt;b&gt;large", "cache"]),
+        ({"sort": "name"}, ["&lt;b&gt;large", "cache", "shop"]),
         ({"sort": "memory"}, ["cache", "&lt;b&gt;large", "shop"]),
         ({"q": "1.5 SH"}, ["shop"]),
     ],
@@ -52,22 +52,15 @@ def test_services_are_sorted_and_filtered(shown: Callable[..., str], parameters:
     assert names(shown(**parameters)) == listed
 
 
-def test_a_more_expensive_release_links_to_its_comparison(shown: Callable[..., str]) -> None:
-    page = shown()
-    [address] = re.findall(r'<a href="([^"]+)"><b>shop</b></a> uses 1 cores more than before; release 1.5 is new', page)
-    parameters = parse_qs(urlsplit(unescape(address)).query)
-    assert parameters["left_query"] == ['{service_name="shop", version="1.4"}']
-    assert parameters["right_query"] == ['{service_name="shop", version="1.5"}']
-    assert '<td class="number risen">+100 %</td><td class="number share-of-all">33.3 %</td>' in page
-
-
 @pytest.mark.parametrize(("cookie", "zone"), [("", "UTC"), ("Asia/Kathmandu", "Asia/Kathmandu"), ("Mars/Base", "UTC")])
 def test_a_rollback_is_named_with_its_time_in_the_chosen_zone(client: Client, cookie: str, zone: str) -> None:
     client.cookies[COOKIE] = cookie
-    with processes.override(querier=rolled_back(25).sources.querier(), tenant_settings=default_settings()):
+    with processes.override(
+        querier=rolled_back(25).sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()
+    ):
         page = client.get("/overview", {"from": START_MS, "until": NOW_MS}).content.decode()
     at = datetime.fromtimestamp((NOW_MS - 25 * 60_000 - 1) // 1000, ZoneInfo(zone))
-    assert re.search(rf'>1.4 <small class="dim">rolled back from 1.5 at <time [^>]+ {zone}">[^<]+ {at:%H:%M}<', page)
+    assert re.search(rf'>1.4 <small>rolled back from 1.5 at <time [^>]+ {zone}">[^<]+ {at:%H:%M}<', page)
     assert f"disabled>{zone}</button>" in page
 
 

@@ -302,6 +302,8 @@ ROWS = [
     Row("limits", "GET", Kind.KNOWN_PAGE),
     Row("overview", "GET", Kind.KNOWN_PAGE),
     Row("calls", "GET", Kind.KNOWN_PAGE),
+    Row("service", "GET", Kind.KNOWN_PAGE),
+    Row("endpoint", "GET", Kind.KNOWN_PAGE),
     Row("libraries", "GET", Kind.KNOWN_PAGE),
     Row("report", "GET", Kind.QUERY_PAGE),
     Row("report/diff", "GET", Kind.QUERY_PAGE),

@@ -9,7 +9,7 @@ from ingest.attention.releases import ReleaseAssessment
 from ingest.attention.rollbacks import judge_rollbacks, replacing, withdraw
 from tests.support.reading.memory_sources import NOW_MS, TENANT
 from tests.unit.attention.test_releases import CPU
-from tests.unit.querier.test_overview import Fleet, rolled_back
+from tests.unit.performance.test_overview import Fleet, rolled_back
 
 
 def findings(fleet: Fleet) -> list[Finding]:

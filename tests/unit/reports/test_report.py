@@ -16,7 +16,7 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.reading.memory_sources import NOW_MS, TENANT
 from tests.support.site.fakes import MemoryQuerier
-from tests.unit.querier.test_overview import rolled_back
+from tests.unit.performance.test_overview import rolled_back
 
 
 def written(report: Report, price: float = 0.0) -> Document:

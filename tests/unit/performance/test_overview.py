@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from ingest.performance.overview import Amount, Overview, ServiceUsage, overview
 from ingest.profiles.stacks.columns import SampleType
-from ingest.querier.overview import Amount, Overview, ServiceUsage, overview
 from ingest.releases.current import Rollback
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
@@ -141,16 +141,15 @@ def test_time_before_the_first_profile_does_not_count(fleet: Fleet, hours: int) 
 
 
 @pytest.mark.parametrize(
-    ("shop", "batch", "total"),
-    [(range(1, 61), range(1, 61), 1100), (range(1, 61), range(20, 50), None), (range(1, 31), range(31, 61), None)],
+    ("shop", "batch"),
+    [(range(1, 61), range(1, 61)), (range(1, 61), range(20, 50)), (range(1, 31), range(31, 61))],
     ids=["at the same time", "one for half of the time", "one after the other"],
 )
-def test_memory_has_a_total_only_if_it_adds_up(fleet: Fleet, shop: range, batch: range, total: int | None) -> None:
+def test_memory_is_averaged_over_the_time_that_a_service_ran(fleet: Fleet, shop: range, batch: range) -> None:
     for service, size, times in (("shop", 100, shop), ("batch", 1000, batch)):
         for minutes in times:
             fleet.held(service, size, minutes=minutes)
     assert {name: one.memory.now for name, one in fleet.services().items()} == {"shop": 100, "batch": 1000}
-    assert fleet.overview().memory == total
 
 
 def test_time_that_two_profilers_saw_counts_once(fleet: Fleet) -> None:

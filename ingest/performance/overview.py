@@ -1,8 +1,7 @@
-"""Resource usage of each service compared with the preceding period, for the overview page."""
+"""Resource usage of each service compared with the preceding period, for ``/api/v1/overview``."""
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -11,8 +10,8 @@ from itertools import pairwise
 from statistics import fmean
 from typing import Any, Final
 
+from ingest.performance.reader import including
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
 from ingest.querier.costs import averaging_start
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
@@ -32,12 +31,8 @@ _PART_OF_ALL: Final = 0.02
 _STEPS: Final = 24
 #: The time of the first profile is found to within a second, or a step divided by this number if that is longer.
 _FINE_STEPS: Final = 10_000
-#: The total memory is shown only if it is at least this fraction of the sum of the services' averages.
-_ADDS_UP: Final = 0.95
 #: A release that reappears counts as deployed again if it was absent for more than this many steps.
 _MISSED_STEPS: Final = 2
-#: With more services than this, selecting all is cheaper than listing them in a regular expression.
-_MOST_LISTED: Final = 20
 
 #: One value per step of a range; None for a step without profiles.
 Steps = tuple[float | None, ...]
@@ -73,7 +68,6 @@ class ServiceUsage:
     cores: Amount = Amount()
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
-    memory_contribution: float = 0.0  #: this service's contribution to the memory of all services
     memory_type: str = ""
     release: str = ""  #: newest release that is still running; empty if the service has no release label
     previous_release: str = ""  #: set only if the newest release started within the range
@@ -106,17 +100,6 @@ class Overview:
         """Total CPU usage of all services, in cores."""
         return sum(one.cores.now or 0 for one in self.services)
 
-    @property
-    def memory(self) -> float | None:
-        """The total memory in use by all services, equal to the total of their combined flame graph.
-
-        The value is None if the services ran at different times, because their averages then cannot be summed.
-        ``services.js`` applies the same rule.
-        """
-        total = sum(one.memory_contribution for one in self.services)
-        parts = [one.memory.now for one in self.services if one.memory.now is not None]
-        return total if parts and total >= max(*parts, _ADDS_UP * sum(parts)) else None
-
 
 def overview(
     querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
@@ -131,13 +114,11 @@ def overview(
     for one in (one for one in types.value if one.is_gauge and one.sample_unit == "bytes"):
         results.append(querier.select_series(steps[one], step_ms, (LABEL_SERVICE_NAME,), None, average=False))
         held = _by_service(results[-1].value, "")
-        for name, (memory, part) in _memory(querier, replace(steps[one], start_ms=start_ms), results).items():
+        for name, memory in _memory(querier, replace(steps[one], start_ms=start_ms), results).items():
             usage = services.get(name, ServiceUsage(name))
             if (memory.now or 0) >= (usage.memory.now or 0):
                 by_step = held.get(name, _Points()).by_step(end_ms, step_ms, 1)
-                services[name] = replace(
-                    usage, memory=memory, memory_contribution=part, memory_type=one.id, memory_by_step=by_step
-                )
+                services[name] = replace(usage, memory=memory, memory_type=one.id, memory_by_step=by_step)
     cpu = {one: _cpu(querier, steps[one], step_ms, release_label, results) for one in types.value if one.is_cpu_time}
     from_ms = start_ms
     if averaging_start(start_ms, end_ms, end_ms) > start_ms:  # in a short range, the first profile makes no difference
@@ -210,33 +191,24 @@ def _releases(
     changed = [name for name, times in seen.items() if len(times) > 1]
     if not changed:
         return found
-    only = (
-        (Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, changed))),) if len(changed) <= _MOST_LISTED else ()
-    )
     with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
-        results.append(current_releases(querier, replace(sel, matchers=only), label))
+        results.append(current_releases(querier, including(sel, changed), label))
         for name, exact in results[-1].value.items():
             if name in changed and (exact.rollback is not None or exact.value != found[name].value):
                 found[name] = exact
     return found
 
 
-def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, tuple[Amount, float]]:
-    """Return two values per service: its memory in use, and its contribution to the total of all services.
-
-    The first value also has the earlier usage. The query results are appended to ``results``.
-    """
+def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, Amount]:
+    """Return each service's average memory in use. The query results are appended to ``results``."""
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
     found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
     results += found
     before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in result.value} for result in found)
     return {
-        name: (
-            Amount(
-                one.value,
-                before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
-            ),
-            one.contribution,
+        name: Amount(
+            one.value,
+            before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
         )
         for name, one in now.items()
     }

@@ -1,0 +1,60 @@
+"""Runs the queries of one page, and records the sources of their results."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
+from ingest.releases.calls.statistics import CallStats, StatsKey, read_call_stats
+from ingest.releases.queries import QueryLog
+
+#: With more services than this, selecting all is cheaper than listing them in a regular expression.
+_MOST_LISTED: Final = 20
+
+
+@dataclass(frozen=True, slots=True)
+class PageReader:
+    """A querier with a log of results. Every query may raise QueryRejectedError and UnavailableError."""
+
+    querier: Querier
+    release_label: str  #: empty if releases are switched off
+    log: QueryLog = field(default_factory=QueryLog)
+
+    @property
+    def by_release(self) -> tuple[str, ...]:
+        """The labels that identify a release of a service."""
+        return tuple(filter(None, (LABEL_SERVICE_NAME, self.release_label)))
+
+    def of_release(self, sel: Selection, release: str) -> Selection:
+        """Restrict a selection to a release, unless ``release`` is empty."""
+        return narrowed(sel, Matcher(self.release_label, "=", release)) if release else sel
+
+    def stacks(self, sel: Selection, kind: ProfileType) -> StackProfile:
+        """Return the merged stacks of one profile type, with files and lines."""
+        return self.log.value(self.querier.merge_by_location(replace(sel, profile_type=kind)))
+
+    def stats(
+        self, sel: Selection, by: Sequence[str] = (), by_handler: bool = False, step_ms: int = 0
+    ) -> dict[StatsKey, CallStats]:
+        """Return the totals of calls, see :func:`read_call_stats`."""
+        return self.log.value(read_call_stats(self.querier, sel, by, by_handler, step_ms))
+
+
+def narrowed(sel: Selection, *matchers: Matcher) -> Selection:
+    """Add matchers to a selection."""
+    return replace(sel, matchers=tuple(dict.fromkeys((*sel.matchers, *matchers))))
+
+
+def including(sel: Selection, services: Collection[str]) -> Selection:
+    """Restrict a selection to some services where that makes a query cheaper. The result may include others."""
+    if len(services) > _MOST_LISTED:
+        return sel
+    return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(services)))))

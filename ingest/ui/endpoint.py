@@ -1,0 +1,140 @@
+"""The endpoint page: the durations and failures of one route or task, and the lines in which its time is spent."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, Final
+
+from django.http import HttpRequest, HttpResponse
+from django.views.decorators.http import require_safe
+
+from ingest.performance.line_queries import read_breakdown, read_exemplars
+from ingest.performance.line_table import LineCosts, SourceIndex
+from ingest.performance.reader import narrowed
+from ingest.performance.stack_costs import CostKind, StackCost, stack_costs
+from ingest.performance.timelines import read_call_timeline
+from ingest.profiles.calls import FAILURES, LABEL_METHOD, SAMPLED_WALL, WALL_TIME, Handler, handler_of
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.querier.types import Selection
+from ingest.releases.calls.statistics import CallStats
+from ingest.ui.charts import histogram_chart
+from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
+from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.line_table import LineTable, excerpt
+from ingest.ui.service_scope import ServiceScope
+
+#: The values of ``show``. Those of exemplar calls are also the values of their label ``outcome``.
+_VIEWS: Final = {"": "All calls", "slow": "Slowest 1 %", "failed": "Failed"}
+_FIGURES: Final = {
+    "calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95", "p99": "p99", "failed": "Failed",
+    "queries": "Queries per call",
+}  # fmt: skip
+_MOST_FAILURES: Final = 10
+
+
+@require_safe
+def endpoint(request: HttpRequest) -> HttpResponse:
+    """Show one route or task of a service, beside the previous release."""
+    return fleet_page(request, "endpoint", _filled)
+
+
+def _filled(page: FleetPage) -> dict[str, Any]:
+    handler, scope = handler_of(page.given), ServiceScope.of(page)
+    context: dict[str, Any] = {"handler": handler, **(scope.context() if scope else {})}
+    if handler is None or scope is None:
+        return context
+    sel = narrowed(scope.now, *handler.exact_matchers)
+    stats = _stats(page, sel)
+    context["flame_address"] = scope.explore(sel, WALL_TIME if stats.duration_ns else scope.service.main_type)
+    if not (stats.calls and stats.duration_ns):
+        return context
+    before, earlier = _baseline(scope, handler)
+    show = page.given["show"] if page.given.get("show") in _VIEWS else ""
+    figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
+    if charts := scope.charts():
+        steps = read_call_timeline(page.reader, narrowed(scope.whole, *handler.exact_matchers), charts.grid)
+        context["charts"] = [charts.durations(steps), charts.failures(steps) if stats.failures else charts.rate(steps)]
+    alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
+    return context | {
+        "figures": [(name, title, figures[name], earlier_figures.get(name)) for name, title in _FIGURES.items()],
+        "p99": figures["p99"],
+        "histogram": histogram_chart(stats.histogram, earlier.histogram) if stats.histogram.calls else None,
+        "uncovered": shown_number(stats.calls - stats.histogram.calls) if stats.calls > stats.histogram.calls else "",
+        "is_new": bool(scope.baseline and not before),
+        "has_other_boundary": bool(before and stats.histogram.calls and not earlier.histogram.calls),
+        "show": show,
+        "views": [(name, title, scope.endpoint(handler, show=name)) for name, title in _VIEWS.items()],
+        "failures": _failures(page, sel, before, stats, earlier) if stats.failures else [],
+        "alert_address": page.link("/alerts", alert),
+        **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before)),
+    }
+
+
+def _stats(page: FleetPage, sel: Selection) -> CallStats:
+    return sum(page.reader.stats(sel).values(), CallStats())
+
+
+def _baseline(scope: ServiceScope, handler: Handler) -> tuple[Selection | None, CallStats]:
+    """Return the handler's calls in the baseline. The profiler of version 0.8 recorded them without a method."""
+    without_method = (*Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
+    if scope.before is not None:
+        for matchers in (handler.exact_matchers, without_method):
+            sel = narrowed(scope.before, *matchers)
+            if (stats := _stats(scope.page, sel)).calls:
+                return sel, stats
+    return None, CallStats()
+
+
+def _table(scope: ServiceScope, sel: Selection, before: Selection | None) -> dict[str, Any]:
+    now = read_breakdown(scope.page.reader, sel)
+    earlier = read_breakdown(scope.page.reader, before).costs if before else []
+    titles = scope.release or "Per call", scope.baseline
+    table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
+    return {"table": table.of(now.costs, earlier), "table_calls": now.calls}
+
+
+def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallStats) -> dict[str, Any]:
+    """Show the slowest or the failed calls beside all calls of the same release."""
+    least_ns = stats.histogram.quantile(0.99) or 0 if outcome == "slow" else 0
+    exemplars = narrowed(sel, Matcher("outcome", "=", outcome))
+    found = read_exemplars(scope.page.reader, exemplars, least_ns)
+    if not found.calls:
+        return {}
+    table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, (_VIEWS[outcome], _VIEWS[""]), is_per_call=True)
+    return {
+        "table": table.of(found.costs, read_breakdown(scope.page.reader, sel).costs),
+        "table_calls": found.calls,
+        "exemplars_address": scope.explore(exemplars, SAMPLED_WALL, chart="spans"),
+    }
+
+
+def _failures(
+    page: FleetPage, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
+) -> list[dict[str, Any]]:
+    """List the most frequent failures by exception and line."""
+    costs = stack_costs(page.reader.stacks(sel, FAILURES), CostKind.OTHER)
+    old = stack_costs(page.reader.stacks(before, FAILURES), CostKind.OTHER) if before and earlier.failures else []
+    known = {(one.leaf.function, one.line.function) for one in old}
+    counts: Counter[StackCost] = Counter()
+    first: dict[object, StackCost] = {}
+    for one in costs:
+        counts[first.setdefault((one.leaf, one.line), one)] += round(one.value)
+    rows, sources = [], SourceIndex(costs)
+    for one, count in counts.most_common(_MOST_FAILURES):
+        raised_at = next(iter(one.stack()[1:]), NO_SITE)
+        line = LineCosts(raised_at if one.line == NO_SITE else one.line, [one], sources)
+        rows.append(
+            {
+                "error": one.leaf.function,
+                "site": line.site,
+                "raised_at": None if raised_at == line.site else raised_at,
+                "callers": line.callers,
+                "source": excerpt(line),
+                "may_have_source": line.site.file.endswith(".py"),
+                "count": shown_number(count),
+                "share": shown_share(count, stats.histogram.calls),
+                "is_new": earlier.failure_rate is not None and (one.leaf.function, one.line.function) not in known,
+            }
+        )
+    return rows

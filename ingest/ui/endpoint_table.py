@@ -1,0 +1,56 @@
+"""The tables of a service's routes and tasks."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ingest.performance.stack_costs import CostKind
+from ingest.profiles.calls import Handler
+from ingest.querier.types import Selection
+from ingest.releases.calls.statistics import CallStats
+from ingest.ui.figures import call_figures, shown_share
+from ingest.ui.line_table import stacked_bar
+from ingest.ui.releases import handler_verdicts
+from ingest.ui.service_scope import ServiceScope
+
+
+def endpoint_rows(scope: ServiceScope) -> list[dict[str, Any]]:
+    """Return the routes and tasks of the release, by total duration."""
+    now, verdicts = _by_handler(scope, scope.now), handler_verdicts(scope)
+    durations = [one.duration_ns for one in now.values()]
+    total_ns, most_ns = sum(durations), max(durations, default=0)
+    return [
+        {
+            **_row(scope, handler, stats),
+            "slow_address": scope.endpoint(handler, show="slow"),
+            "failed_address": scope.endpoint(handler, show="failed") if stats.failures else "",
+            "share": shown_share(stats.duration_ns, total_ns),
+            "bar": list(stacked_bar({CostKind.OTHER: stats.duration_ns}, most_ns)),
+            "verdict": verdicts.get(handler),
+        }
+        for handler, stats in sorted(now.items(), key=lambda item: (-item[1].duration_ns, item[0]))
+    ]
+
+
+def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
+    """Return the routes and tasks of the release that run queries, by total SQL time."""
+    before = _by_handler(scope, scope.before) if scope.before else {}
+    return [
+        {**_row(scope, handler, stats), "before": call_figures(before.get(handler, CallStats()))}
+        for handler, stats in sorted(_by_handler(scope, scope.now).items(), key=lambda item: (-item[1].sql_ns, item[0]))
+        if stats.queries
+    ]
+
+
+def _row(scope: ServiceScope, handler: Handler, stats: CallStats) -> dict[str, Any]:
+    return {
+        **call_figures(stats),
+        "handler": handler,
+        "is_hidden": scope.page.hides(handler.title),
+        "address": scope.endpoint(handler),
+    }
+
+
+def _by_handler(scope: ServiceScope, sel: Selection) -> dict[Handler, CallStats]:
+    stats = scope.page.reader.stats(sel, by_handler=True)
+    return {key.handler: one for key, one in stats.items() if key.handler is not None and one.calls}

@@ -1,0 +1,78 @@
+"""Formats the figures of server-rendered pages. An unknown figure is a dash."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final
+
+from ingest.profiles.call_rows import UNKNOWN
+from ingest.releases.calls.statistics import CallStats
+from ingest.text.units import quantity
+
+#: The smallest number of cores that is displayed.
+_LEAST_CORES: Final = 0.001
+_MINUS: Final = "\N{MINUS SIGN}"
+
+
+def shown_cores(cores: float | None) -> str:
+    """Format a number of cores with about three digits, so that columns line up."""
+    if cores is None:
+        return UNKNOWN
+    if cores < _LEAST_CORES / 2:
+        return f"< {_LEAST_CORES}" if cores else "0"
+    return f"{cores:.{3 if cores < 0.9995 else 2 if cores < 9.995 else 1 if cores < 99.95 else 0}f}"
+
+
+def shown_share(part: float | None, whole: float = 1.0) -> str:
+    """Format a share as a percentage."""
+    if part is None:
+        return UNKNOWN
+    percent = 100 * part / (whole or 1)
+    return "< 0.1 %" if 0 < percent < 0.05 else f"{percent:.1f} %"
+
+
+def shown_duration(time_ns: float | None) -> str:
+    """Format nanoseconds with three digits."""
+    return _quantity(time_ns, "nanoseconds")
+
+
+def shown_bytes(size: float | None) -> str:
+    """Format a size with three digits."""
+    return _quantity(size, "bytes")
+
+
+def shown_number(value: float | None) -> str:
+    """Format a count or a mean with at least three digits and without an exponent."""
+    if value is None:
+        return UNKNOWN
+    return "< 0.001" if 0 < value < 0.001 else f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def sign_of(change: float) -> str:
+    """Return the sign to put before the size of a change."""
+    return _MINUS if change < 0 else "+"
+
+
+def as_datetime(time_ms: int) -> datetime:
+    """Convert Unix milliseconds for the ``date`` filter, which applies the user's time zone."""
+    return datetime.fromtimestamp(time_ms / 1000, UTC)
+
+
+def call_figures(stats: CallStats) -> dict[str, str]:
+    """Format the figures of some calls. Every page takes them from here."""
+
+    def mean(total: int) -> float | None:
+        return total / stats.calls if stats.calls and stats.duration_ns else None
+
+    return {
+        "calls": shown_number(stats.calls),
+        "mean": shown_duration(mean(stats.duration_ns)),
+        **{f"p{percent}": shown_duration(stats.histogram.quantile(percent / 100)) for percent in (50, 95, 99)},
+        "failed": "0 %" if stats.failure_rate == 0 else shown_share(stats.failure_rate),
+        "queries": shown_number(mean(stats.queries)),
+        "sql": shown_duration(mean(stats.sql_ns)),
+    }
+
+
+def _quantity(value: float | None, unit: str) -> str:
+    return UNKNOWN if value is None else quantity(round(value), unit).replace("-", _MINUS) if round(value) else "0"

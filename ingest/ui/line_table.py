@@ -1,0 +1,139 @@
+"""Formats a table of lines for ``line_table.html``."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from textwrap import dedent
+from typing import Any, Final
+
+from ingest.performance.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.performance.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
+from ingest.performance.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.libraries import language_and_name, library_of
+from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.querier.types import Selection
+from ingest.ui.figures import shown_number, sign_of
+from ingest.ui.service_scope import ServiceScope
+
+#: The title and the explanation of each row that is not a line.
+_NAMED_ROWS: Final = {
+    NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
+    NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
+    OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
+    OTHER_LINES: ("Smaller lines", ""),
+}
+_KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: ""}
+_MOST_LEAVES, _MOST_CALLERS, _CONTEXT_LINES = 5, 4, 3
+#: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
+_NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
+#: A line that runs this many queries per call is marked as a possible N+1.
+_MANY_QUERIES: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class LineTable:
+    """How one table is shown."""
+
+    scope: ServiceScope
+    sel: Selection  #: with ``kind``, the flame graph that a row links to
+    kind: ProfileType
+    shown: Callable[[float], str]
+    titles: tuple[str, str]  #: of the values and of the baseline
+    is_per_call: bool = False
+
+    def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> dict[str, Any]:
+        """Return the table's context. The row in the URL is open, or else the row that grew most."""
+        page = self.scope.page
+        wanted, has_own = page.given.get("line", ""), has_own_code((*now, *before))
+        rows = line_rows(now, before, page.own_only and has_own, wanted)
+        if not any(row.now.costs for row in rows):
+            return {}
+        totals = [sum(row[side].total for row in rows) for side in (0, 1)]
+        least = _NOTABLE_SHARE * max(totals) if before else math.inf
+        opened = max(rows, key=lambda row: (row.now.is_at(wanted), max(0, _notable_change(row, least))))
+        most = max(row.now.total for row in rows)
+        parts = {kind: sum(row.now.part(kind) for row in rows) for kind in _KIND_NAMES}
+        return {
+            "titles": self.titles,
+            "has_baseline": bool(before),
+            "lacks_own_code": page.own_only and not has_own,
+            "rows": [{**self._row(row, most, least), "is_open": row is opened} for row in rows],
+            "totals": [self.shown(one) for one in totals],
+            "change": self._change(*totals),
+            "parts": self._parts(parts) if self.is_per_call else [],
+        }
+
+    def _row(self, row: LineRow, most: float, least: float) -> dict[str, Any]:
+        line, site = row.shown, row.shown.site
+        title, note = _NAMED_ROWS.get(site, ("", ""))
+        parts, queries = {kind: row.now.part(kind) for kind in _KIND_NAMES}, row.now.part(CostKind.QUERIES)
+        leaves, change = line.leaves(), _notable_change(row, least)
+        statements = [one for one in leaves if one.site.file == STATEMENT_FILE]
+        callees = [one for one in leaves if one.site.file != STATEMENT_FILE and one.site.function]
+        repeated = max((one.part(CostKind.QUERIES) for one in statements), default=0 if title else queries)
+        is_line = bool(row.now.costs) and not title and site.file != STATEMENT_FILE
+        return {
+            "title": title,
+            "note": note,
+            "site": site,
+            "text": line.text,
+            "callee": line.callee,
+            "value": self.shown(row.now.total) if row.now.costs else "",
+            "before": self.shown(row.before.total) if row.before.costs else "",
+            "change": self._change(row.now.total, row.before.total),
+            "trend": "worse" if change > 0 else "better" if change and self.is_per_call else "",
+            "earlier_position": row.before.site.position if row.before.site.line != site.line else "",
+            "bar": list(stacked_bar(parts, most)),
+            "parts": self._parts(parts) if self.is_per_call else [],
+            "queries": shown_number(queries) if queries else "",
+            "is_repeated": self.is_per_call and bool(queries) and repeated >= _MANY_QUERIES,
+            "statements": [self._leaf(one) for one in statements[:_MOST_LEAVES]],
+            "callees": [self._leaf(one) for one in callees[:_MOST_LEAVES] if callees[1:] or one.site[:2] != site[:2]],
+            "callers": line.callers[:_MOST_CALLERS],
+            "source": excerpt(line),
+            "may_have_source": site.file.endswith(".py"),
+            "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
+        }
+
+    def _leaf(self, one: LineCosts) -> dict[str, str]:
+        library = library_of(one.site.function, one.site.file)
+        return {
+            "name": one.site.function,
+            "library": library and language_and_name(library)[1],
+            "value": self.shown(one.total),
+            "queries": shown_number(one.part(CostKind.QUERIES)),
+        }
+
+    def _parts(self, parts: Mapping[CostKind, float]) -> list[tuple[str, str, str]]:
+        """Return the kind, name and value of each part, largest first."""
+        ranked = sorted(parts.items(), key=lambda item: -item[1])
+        return [(kind, _KIND_NAMES[kind], self.shown(value)) for kind, value in ranked if value and _KIND_NAMES[kind]]
+
+    def _change(self, now: float, before: float) -> str:
+        return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))
+
+
+def stacked_bar(parts: Mapping[CostKind, float], most: float) -> Iterator[tuple[str, str, str]]:
+    """Yield the kind, position and width of each segment of a bar whose full width is ``most``."""
+    start = 0.0
+    for kind, value in parts.items():
+        if value > 0 and most > 0:
+            yield kind, f"{100 * start / most:.2f}%", f"{100 * value / most:.2f}%"
+            start += value
+
+
+def excerpt(line: LineCosts) -> list[tuple[int, str]]:
+    """Return the numbered source text around a line, without its common indentation."""
+    text = line.sources.function_at(line.site)
+    numbers = [one for one in sorted(text) if abs(one - line.site.line) <= _CONTEXT_LINES]
+    return list(zip(numbers, dedent("\n".join(text[one] for one in numbers)).split("\n"), strict=False))
+
+
+def _notable_change(row: LineRow, least: float) -> float:
+    """Return how much a line grew, or 0 if the change is small."""
+    smaller, larger = sorted((row.now.total, row.before.total))
+    is_notable = larger - smaller >= least and larger >= _NOTABLE_FACTOR * smaller
+    return row.now.total - row.before.total if is_notable and row.now.site not in (NOT_SAMPLED, OVERLAP) else 0.0

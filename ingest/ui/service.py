@@ -1,0 +1,129 @@
+"""The service page: charts and endpoints, with tabs for releases, queries and memory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+from django.http import HttpRequest, HttpResponse
+from django.views.decorators.http import require_safe
+
+from ingest.performance.activity import read_activity
+from ingest.performance.line_queries import read_heap, read_queries, read_shares
+from ingest.performance.timelines import read_call_timeline, read_gauge_timeline
+from ingest.profiles.calls import CALL_DURATION, QUERIES, QUERY_DURATION
+from ingest.text.units import quantity
+from ingest.time_units import NS_PER_MS
+from ingest.ui.calls import cost_table
+from ingest.ui.endpoint_table import endpoint_rows, query_rows
+from ingest.ui.figures import shown_bytes, shown_cores, shown_duration, shown_share
+from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.line_table import LineTable
+from ingest.ui.releases import releases_tab
+from ingest.ui.service_scope import ServiceScope
+
+#: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
+_WARM_UP: Final = 0.2
+
+
+@require_safe
+def service(request: HttpRequest) -> HttpResponse:
+    """Show one service."""
+    return fleet_page(request, "service", _filled)
+
+
+def _filled(page: FleetPage) -> dict[str, Any]:
+    scope = ServiceScope.of(page)
+    if scope is None:
+        return {}
+    types = scope.service.types
+    tabs: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {"overview": _overview, "releases": releases_tab}
+    if QUERIES in types.every:
+        tabs["queries"] = _queries
+    if types.memory:
+        tabs["memory"] = _memory
+    tab = page.given["tab"] if page.given.get("tab") in tabs else "overview"
+    alert = "memory" if tab == "memory" else "duration" if CALL_DURATION in types.every else "cpu"
+    return {
+        **scope.context(),
+        "tab": tab,
+        "tabs": [(name, scope.link(tab=name)) for name in tabs],
+        "flame_address": scope.explore(scope.whole, scope.service.main_type),
+        "report_address": page.onward("/report", service=scope.service.name),
+        "alert_address": page.link("/alerts", {"new": alert, "service": scope.service.name}),
+        **tabs[tab](scope),
+    }
+
+
+def _overview(scope: ServiceScope) -> dict[str, Any]:
+    """List the endpoints or, for a service whose profiler times no calls, the most expensive lines."""
+    reader, kind, stats = scope.page.reader, scope.service.main_type, scope.service.stats(scope.release)
+    context = {
+        "charts": [*_charts(scope), *_memory_chart(scope)],
+        "has_calls": bool(stats.calls),
+        "has_histogram": bool(stats.histogram.calls),
+        "has_memory": scope.service.memory is not None,
+        "main_type": kind,
+    }
+    if stats.duration_ns:
+        return context | {"endpoints": endpoint_rows(scope)}
+    table = LineTable(scope, scope.now, kind, shown_share, (scope.release or "Share", scope.baseline))
+    before = read_shares(reader, scope.before, kind) if scope.before else []
+    return context | {
+        "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
+        "costs": cost_table(scope),
+        "table": table.of(read_shares(reader, scope.now, kind), before),
+    }
+
+
+def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
+    charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.stats("")
+    if charts is None or kind.is_gauge:
+        return
+    steps = read_call_timeline(scope.page.reader, scope.whole, charts.grid)
+    if stats.calls:
+        yield charts.rate(steps)
+    if stats.duration_ns:
+        yield charts.durations(steps)
+    if stats.histogram.calls:
+        yield charts.failures(steps)
+    per_ms = [one.cpu_ns / charts.grid.step_ms for one in steps]
+    if kind.is_cpu_time:
+        yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]}, shown_cores)
+    else:
+        title = f"{kind.sample_type.capitalize()} per second"
+        yield charts.chart(title, {"": per_ms}, lambda one: quantity(round(1000 * (one or 0)), kind.sample_unit))
+
+
+def _memory_chart(scope: ServiceScope) -> Iterator[dict[str, Any]]:
+    charts, types = scope.charts(), scope.service.types
+    if charts and types.memory:
+        values = read_gauge_timeline(scope.page.reader, scope.whole, types.memory, charts.grid)
+        yield charts.chart("Heap in use" if types.memory == types.heap else "Memory", {"": values}, shown_bytes)
+
+
+def _queries(scope: ServiceScope) -> dict[str, Any]:
+    durations, counts = read_queries(scope.page.reader, scope.now)
+    table = LineTable(scope, scope.now, QUERY_DURATION, shown_duration, ("SQL time", ""))
+    return {"table": table.of([*durations, *counts]), "endpoints": query_rows(scope)}
+
+
+def _memory(scope: ServiceScope) -> dict[str, Any]:
+    """Show the lines that hold memory at the end of the release's period, beside an early point of that period."""
+    service, charts = scope.service, scope.charts()
+    context: dict[str, Any] = {"charts": list(_memory_chart(scope))}
+    heap = service.types.heap
+    activity = heap and read_activity(scope.page.reader, replace(scope.now, profile_type=heap), [service.name])
+    if not (heap and activity):
+        return context
+    steps = [step for step, _ in activity[service.name].totals()]
+    # In the last step, a process that has stopped may already be gone. A single profile is valid beyond its step.
+    first_ms, last_ms = min(steps[0][1], scope.now.end_ms), max(min(steps[0][1], scope.now.end_ms), steps[-1][0])
+    if service.memory is not None and scope.release == service.current.value:
+        last_ms = scope.now.end_ms
+    times = last_ms, first_ms + round(_WARM_UP * (last_ms - first_ms))
+    now, before = (read_heap(scope.page.reader, scope.now, heap, at_ms) for at_ms in times)
+    titles = (charts.time(times[0]), charts.time(times[1])) if charts else ("In use", "")
+    table = LineTable(scope, scope.now, heap, shown_bytes, titles)
+    return context | {"table": table.of(now, before if charts and last_ms > first_ms else [])}

@@ -1,0 +1,106 @@
+"""The service, release and baseline that a service or endpoint page shows, and the links between these pages."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+from ingest.performance.activity import aligned, earlier_releases
+from ingest.performance.reader import narrowed
+from ingest.performance.services import ServiceSummary, read_services
+from ingest.performance.timelines import TimeGrid
+from ingest.profiles.calls import Handler
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_HOUR
+from ingest.ui.charts import TimeCharts
+from ingest.ui.figures import as_datetime
+from ingest.ui.fleet import FleetPage
+from ingest.ui.services import service_figures
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceScope:
+    """One service in the page's time range. The selections have the service's main profile type."""
+
+    page: FleetPage
+    service: ServiceSummary
+    whole: Selection  #: all releases
+    release: str  #: empty if the service has no release label
+    baseline: str  #: empty if there is no other release
+    before: Selection | None  #: the baseline, in an earlier range if it did not run in the page's
+
+    @classmethod
+    def of(cls, page: FleetPage) -> ServiceScope | None:
+        """Return the scope that the page's parameters select, or None if the service has no profiles in the range."""
+        name = page.given.get("service", "")
+        sel = narrowed(page.selection, Matcher(LABEL_SERVICE_NAME, "=", name))
+        service = next(iter(read_services(page.reader, sel)), None)
+        if service is None:
+            return None
+        sel, names = replace(sel, profile_type=service.main_type), [one.name for one in service.activity.releases]
+        release = page.given.get("release", service.current.value)
+        if release and release not in names:
+            page.notices.append(f"Release {release} has no profiles in this time range. The current release is shown.")
+            release = service.current.value
+        baseline, before = _baseline(page, service, sel, release) if release else ("", None)
+        return cls(page, service, sel, release, baseline, before and page.reader.of_release(before, baseline))
+
+    @property
+    def now(self) -> Selection:
+        """The release that the page is about."""
+        return self.page.reader.of_release(self.whole, self.release)
+
+    def link(self, path: str = "/service", **parameters: object) -> str:
+        """Return the URL of a page about the same service and releases."""
+        chosen = {name: self.page.given.get(name) for name in ("service", "release", "baseline")}
+        return self.page.onward(path, **chosen | parameters)
+
+    def endpoint(self, handler: Handler, **parameters: object) -> str:
+        """Return the URL of the page of a route or task."""
+        return self.link("/endpoint", **handler.labels, **parameters)
+
+    def explore(self, sel: Selection, kind: ProfileType, **parameters: object) -> str:
+        """Return the URL of a flame graph."""
+        state = {"query": selector_text(sel.matchers), "type": kind.id, "code": "own" if self.page.own_only else ""}
+        return self.page.onward("/explore", **state | parameters)
+
+    def charts(self) -> TimeCharts | None:
+        """Return the axis of the service's charts, or None if the service ran too briefly for a chart."""
+        grid = TimeGrid.of(self.service)
+        return TimeCharts(grid, self.service.deployments) if grid.steps > 1 else None
+
+    def context(self) -> dict[str, Any]:
+        """Return the context of ``service/base.html``."""
+        names = [one.name for one in self.service.activity.releases]
+        return {
+            "service": service_figures(self.service, self.release),
+            "service_address": self.link(),
+            "selector": selector_text(self.whole.matchers),
+            "release": self.release,
+            "releases": names,
+            "baseline": self.baseline,
+            "baselines": [one for one in dict.fromkeys((*names, self.baseline)) if one not in ("", self.release)],
+            "since": as_datetime(self.service.start_ms),
+            "until": as_datetime(self.service.end_ms),
+        }
+
+
+def _baseline(page: FleetPage, service: ServiceSummary, sel: Selection, release: str) -> tuple[str, Selection | None]:
+    """Return the requested or else the previous release, and a range in which it ran."""
+    names = [one.name for one in service.activity.releases]
+    rollback = service.current.rollback if release == service.current.value else None
+    wanted = page.given.get("baseline", release)
+    if wanted == release:
+        wanted = rollback.withdrawn if rollback else next(iter(names[names.index(release) + 1 :]), "")
+    if wanted in names:
+        return wanted, sel
+    for one in earlier_releases(page.reader, sel, service.name):
+        if one.name != release and wanted in ("", one.name):
+            start_ms = max(one.start_ms, one.end_ms - max(2 * MS_PER_HOUR, sel.end_ms - sel.start_ms))
+            return one.name, aligned(replace(sel, start_ms=start_ms, end_ms=one.end_ms - 1))
+    if wanted:
+        page.notices.append(f"Release {wanted} has no profiles in or shortly before this time range.")
+    return "", None

@@ -1,0 +1,173 @@
+"""The home, service and endpoint pages show the figures of a known workload, and agree with each other."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+import pytest
+from django.test import Client
+
+from ingest.profiles.stacks.columns import Labels
+from ingest.wiring import processes
+from tests.django.test_call_storage import START_MS, push
+from tests.support.model.deployment import INGESTERS
+from tests.support.model.in_process import in_process
+from tests.support.model.workload import DAY_MS, HOUR_MS
+from tests.support.profiles.pprof_model import Frame, Profile, Sample
+from tests.support.site.fakes import FixedInbox
+from tests.support.site.page_text import figures, line_rows, open_row, text_of
+
+pytestmark = pytest.mark.django_db
+
+MS, MIB, END_MS = 10**6, 1 << 20, START_MS + HOUR_MS
+ROUTE, STATEMENT, ERROR = "/<i>books", "SELECT <i>name FROM author", "<i>Error"
+BOOKS = {"service": "shop", "route": ROUTE, "method": "GET"}
+SERVER = ("handle", "/env/site-packages/server.py", 1)
+EXECUTE = ("CursorWrapper._execute", "/env/site-packages/django/db/backends/utils.py", 100)
+RECEIVE = ("readinto", "/usr/lib/python3.11/socket.py", 700)
+NS, COUNT = "nanoseconds", "count"
+TYPES = {
+    "calls": (("calls", COUNT), ("duration", NS)),
+    "call_durations": (("calls", COUNT), ("duration", NS)),
+    "call_failures": (("failures", COUNT), ("duration", NS)),
+    "call_samples": (("wall", NS), ("cpu", NS), ("calls", COUNT)),
+    "sql": (("queries", COUNT), ("duration", NS)),
+    "process_cpu": (("cpu", NS),),
+    "wall": (("wall", NS),),
+    "memory": (("inuse_resident_space", "bytes"), ("inuse_space", "bytes")),
+}
+PERIODS = {"process_cpu": ("cpu", NS), "wall": ("wall", NS), "memory": ("space", "bytes")}
+Stacks = dict[str, Sequence[tuple[tuple[Frame, ...], tuple[int, ...]]]]
+GetPage = Callable[..., str]
+
+
+def own(line: int, *callees: Frame) -> tuple[Frame, ...]:
+    return SERVER, ("books", "/app/views.py", line), *callees
+
+
+def bucket(duration_ms: int) -> Frame:
+    return f"<= {math.ceil(2 ** (math.ceil(8 * math.log2(duration_ms * MS)) / 8))} ns", "", 0
+
+
+#: A minute of 1.4, from the profiler of version 0.8: 60 calls of 30 ms, whose wall time is counted twice.
+OLD: Stacks = {
+    "calls": [(((ROUTE, "", 0),), (60, 1800 * MS))],
+    "sql": [(own(10, EXECUTE), (60, 300 * MS))],
+    "process_cpu": [((SERVER,), (300 * MS,))],
+    "wall": [((SERVER,), (1800 * MS,)), (own(10, EXECUTE), (300 * MS,)), (own(12, RECEIVE), (1200 * MS,))],
+}
+#: A minute of 1.5, whose lines have moved by two: 58 calls of 100 ms and 2 of 700 ms.
+NEW: Stacks = {
+    "calls": [(((ROUTE, "", 0),), (60, 7200 * MS))],
+    "call_durations": [((bucket(100),), (58, 5800 * MS)), ((bucket(700),), (2, 1400 * MS))],
+    "call_failures": [(own(14, RECEIVE, (ERROR, "", 0)), (6, 600 * MS))],
+    "call_samples": [((bucket(700), *own(14, RECEIVE)), (700 * MS, 0, 1)), ((bucket(100), SERVER), (100 * MS, 0, 1))],
+    "sql": [(own(12, EXECUTE, (STATEMENT, "<sql>", 0)), (1500, 3600 * MS))],
+    "process_cpu": [((SERVER,), (300 * MS,)), (own(12), (600 * MS,)), (own(12, EXECUTE), (900 * MS,))],
+    "wall": [
+        ((SERVER,), (300 * MS,)),
+        (own(12), (600 * MS,)),
+        (own(12, EXECUTE), (3600 * MS,)),
+        (own(14, RECEIVE), (2400 * MS,)),
+    ],
+}
+
+
+def uploads(stacks: Stacks, minute: int, call: dict[str, str], **labels: str) -> Iterator[tuple[Labels, bytes]]:
+    for name, samples in stacks.items():
+        of_call = tuple((call | ({"outcome": "slow"} if name == "call_samples" else {})).items())
+        profile = Profile(
+            [Sample(*one, of_call) for one in samples],
+            TYPES[name],
+            PERIODS.get(name, ("", "")),
+            time_ns=(START_MS + 60_000 * minute + 1) * MS,
+            duration_ns=60_000 * MS,
+        )
+        yield tuple({"__name__": name, "service_name": "shop", **labels}.items()), profile.encode()
+
+
+@pytest.fixture
+def page(tmp_path: Path) -> Iterator[GetPage]:
+    """Pages of a service that began 20 minutes ago. 1.5 runs for the last 10, with a second pod for the last 5."""
+    profiles = [one for at in range(40, 50) for one in uploads(OLD, at, {"route": ROUTE}, pod="a", version="1.4")]
+    for pod, first in (("b", 50), ("c", 55)):
+        for minute in range(first, 60):
+            profiles += uploads(NEW, minute, {"route": ROUTE, "method": "GET"}, pod=pod, version="1.5")
+            memory: Stacks = {"memory": [(own(20), ((10 * (minute - first + 1) * MIB),) * 2)]}
+            profiles += uploads(memory, minute, {}, pod=pod, version="1.5")
+    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, profiles)
+        deployment.flush(INGESTERS[0], evict=True)
+
+        def get(path: str, start: int = START_MS, **parameters: str) -> str:
+            html = deployment.get(path, {"from": start, "until": END_MS, **parameters}).decode()
+            assert not any(text in html for text in (ROUTE, STATEMENT, ERROR))
+            return html
+
+        yield get
+
+
+def test_every_figure_is_true_and_the_same_on_each_page_that_shows_it(page: GetPage) -> None:
+    cores = (10 * 0.3 + 15 * 1.8) / 1200
+    for start in (START_MS, END_MS - 7 * DAY_MS):
+        home = figures(page("/overview", start), "shop 1.5")
+        assert home == {"rate": "1.25", "p95": home["p95"], "failed": "10.0 %", "cores": "0.025", "memory": "150 MiB"}
+    assert float(home["p95"].removesuffix(" ms")) == pytest.approx(100, rel=0.05)
+    service, endpoint = page("/service", service="shop"), figures(page("/endpoint", **BOOKS))
+    assert home.items() <= figures(service).items()
+    assert endpoint.items() >= {"calls": "900", "mean": "120 ms", "queries": "25", "p95": home["p95"]}.items()
+    assert figures(service, f"GET {ROUTE}").items() <= endpoint.items()
+    assert figures(page("/service", service="shop", tab="queries"), f"GET {ROUTE}").items() <= endpoint.items()
+    assert figures(page("/service", service="shop", tab="releases"), "1.5").items() <= endpoint.items()
+    assert "views.py:20 150 MiB" in open_row(page("/service", service="shop", tab="memory"))
+    assert f"Cores {cores:.3f}" in text_of(page("/report", service="shop"))
+    assert f"takes {cores:.3f} cores: the average" in text_of(page("/libraries"))
+
+
+def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_previous_release(page: GetPage) -> None:
+    for start in (START_MS, END_MS - 8 * 60_000):  # the shorter range has no profile of 1.4
+        assert line_rows(html := page("/endpoint", start, **BOOKS)) == [
+            "books → CursorWrapper._execute views.py:12 N+1: 25 queries SQL 60 ms CPU 10 ms 70 ms 1.4: 5 ms +65 ms",
+            "books → readinto views.py:14 waiting 40 ms 1.4: 20 ms +20 ms",
+            "Framework and libraries CPU 5 ms 1.4: 5 ms",
+            "Not sampled 5 ms 1.4: \N{EN DASH} +5 ms",
+        ]
+    assert f"{STATEMENT} 25 in 60 ms" in open_row(html)
+    assert "phlare run --source" in open_row(html)
+    assert "views.py:14" in open_row(page("/endpoint", **BOOKS, line="/app/views.py:14"))
+    everything = page("/endpoint", **BOOKS, code="all")
+    assert line_rows(everything)[1].startswith("readinto socket.py:700 waiting 40 ms")
+    assert "120 ms 30 ms +90 ms" in text_of(everything)
+
+
+def test_the_slowest_and_the_failed_calls_have_their_own_lines(page: GetPage) -> None:
+    slow = page("/endpoint", **BOOKS, show="slow")
+    assert "mean of 15 recorded calls" in slow
+    assert line_rows(slow)[0].endswith("views.py:14 waiting 700 ms All calls: 40 ms +660 ms")
+    failed = page("/endpoint", **BOOKS, show="failed")
+    assert open_row(failed).startswith(f"{ERROR} views.py:14 in books 90 calls 10.0 %")
+    assert "None of these calls was recorded with its stacks" in failed
+
+
+def test_figures_that_were_not_recorded_are_unknown_rather_than_zero(page: GetPage) -> None:
+    html = page("/endpoint", service="shop", route=ROUTE, release="1.4")
+    unknown = dict.fromkeys(("p50", "p95", "p99", "failed"), "\N{EN DASH}")
+    assert figures(html) == {"calls": "600", "mean": "30 ms", "queries": "1", **unknown}
+    assert "phlare run --sql" in html
+    assert "No timed calls" in page("/endpoint", service="shop", route="/other")
+    assert "No profiles of this service" in page("/service", service="other")
+    assert "Release 9 has no profiles" in page("/service", service="shop", release="9")
+
+
+@pytest.mark.parametrize(
+    ("query", "target"),
+    [
+        ("", "/overview?from=now-6h&query="),
+        ('{service_name="a b"}', "/service?from=now-6h&service=a+b"),
+        ('{service_name="a", pod="b"}', "/service?from=now-6h&query=%7Bpod%3D%22b%22%7D&service=a"),
+    ],
+)
+def test_the_cost_per_call_page_redirects_to_its_service(client: Client, query: str, target: str) -> None:
+    assert client.get("/calls", {"from": "now-6h", "query": query})["Location"] == target
