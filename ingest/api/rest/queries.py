@@ -16,6 +16,7 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
+from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.wiring import processes
 from ingest.wiring.named_queries import get_cancelled_queries, get_query_progress
@@ -164,15 +165,15 @@ class TimelineView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """Return values over time. The point at t covers the profiles with a timestamp in (t - step, t]."""
         query = self.read_query(shapes.TimelineQuery)
-        result = processes.get_querier().select_series(
-            _selection(self.tenants(), query),
-            query["step"],
-            shapes.comma_separated(query["group_by"]),
-            query["limit"] or None,
-            False,
-        )
+        querier, selection, step_ms = processes.get_querier(), _selection(self.tenants(), query), query["step"]
+        group_by, limit = shapes.comma_separated(query["group_by"]), query["limit"] or None
+        result = querier.select_series(selection, step_ms, group_by, limit, False)
+        if query["is_default_step"]:
+            step_ms = fitted_step_ms(querier, selection, group_by, step_ms, result.value)
+        if step_ms != query["step"]:
+            result = querier.select_series(selection, step_ms, group_by, limit, False)
         lines = [_line(one) for one in result.value]
-        return self.result_response(result, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
+        return self.result_response(result, **about_values(query["profile_type"]), step_ms=step_ms, series=lines)
 
 
 def _line(one: TimeSeries) -> dict[str, Any]:

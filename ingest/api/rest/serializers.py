@@ -274,7 +274,8 @@ class StepQuery(ProfileQuery):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
-        if "step" not in attrs:
+        attrs["is_default_step"] = "step" not in attrs
+        if attrs["is_default_step"]:
             wanted_ms = (attrs["until"] - attrs["from"]) / _DEFAULT_POINTS
             attrs["step"] = next((step for step in _ROUND_STEPS_MS if step >= wanted_ms), _ROUND_STEPS_MS[-1])
         if attrs["step"] < 1:
