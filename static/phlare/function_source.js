@@ -38,7 +38,7 @@ function hints({ listings, releases = [], has_repository: hasRepository, sources
     new Set(withText.map(({ file }) => file)).size < withText.length && hint('The code changed in this time range. Each version is listed with its own cost.'),
     releases.length > 1 && !withText.length && hint(`These line numbers mix ${counted(releases.length, 'release')}. Select one to see its own lines${hasRepository ? ' with links' : ''}.`),
     !withText.length && !isFile && isPython && hint('To see the code here, profile with ', code('phlare run --source'), ' or ', code('PHLARE_AGENT_SOURCE=1'), '. The profiler then sends the text of hot functions.'),
-    !withText.length && !isFile && !hasRepository && hint('To link these lines to a repository, send the labels ', code('service_repository'), ' and ', code('service_git_ref'), ', or set ', code('source_repositories'), ' for the tenant.'),
+    !withText.length && !isFile && !hasRepository && hint('To link these lines to a repository, send the labels ', code('service_repository'), ' and ', code('service_git_ref'), ', or set ', code('source_repositories'), '.'),
   ].filter(Boolean);
 }
 
@@ -49,7 +49,8 @@ function listingsOf(response, unit, isFile) {
   const first = listings.find(hasText) ?? listings[0];
   const title = (one) => [one.file ? visible(one.file) : 'Unknown file', quantity(one.total_value, unit), hasText(first) && !hasText(one) && 'profiles without source text'].filter(Boolean).join(' · ');
   return [
-    ...listings.map((one) => element('details', { open: one === first }, element('summary', {}, title(one)), lineTable(one, unit, response.whole))),
+    ...listings.map((one) => element('details', { open: one === first }, element('summary', {}, title(one)), lineTable(one, unit, response.whole),
+      one.assumed_value > 0 && hint(`Includes ${quantity(one.assumed_value, unit)} from profiles without source text, matched by line number.`))),
     ...hints({ ...response, listings }, isFile),
   ];
 }

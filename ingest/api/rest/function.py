@@ -71,10 +71,13 @@ class ListedLineResponse(serializers.Serializer):
 class ListingResponse(serializers.Serializer):
     """A function's values per line, for one version of its source code.
 
-    Samples that have no source code are grouped into one listing per file.
+    Samples that match no source code are grouped into one listing per file.
     """
 
     file = serializers.CharField()
+    assumed_value = serializers.IntegerField(
+        help_text="The part of the total that comes from profiles without source text, matched by line number."
+    )
     self_value = serializers.IntegerField()
     total_value = serializers.IntegerField()
     lines = ListedLineResponse(many=True)

@@ -2,14 +2,15 @@
 
 Profiles carry the text in the ``system_name`` of their functions, in the format that
 :mod:`phlareweb.agent.delivery.source_text` describes. A file version is identified by its digest, and samples are shown
-only with the text of the version that they were taken from.
+with the text of the version that they were taken from. Samples of an unknown version are shown with a file's only
+text, provided that their line numbers fit it.
 """
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -36,13 +37,14 @@ class ListedLine:
 class Listing:
     """A function's values per line, for one version of one file.
 
-    Samples for which no source text was sent share one listing per file.
+    Samples that match no source text share one listing per file.
     """
 
     file: str
     self_value: int
     total_value: int
     lines: tuple[ListedLine, ...]  #: sorted by line number
+    assumed_value: int  #: the part of the total from profiles without source text, matched by line number
 
 
 class _Version(NamedTuple):
@@ -63,15 +65,27 @@ def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[
         for one in set(frames.functions)
     }
     version_of = _versions(set(sources.values()))
+    assumed = _assumed_versions(
+        version_of, zip(map(sources.__getitem__, frames.functions), frames.line_numbers, strict=True)
+    )
+    version_of |= assumed
     versions = sorted(set(version_of.values()))
     number_of = {version: number for number, version in enumerate(versions)}
     numbers = [number_of[version_of[sources[one]]] for one in frames.functions]
     by_line: dict[int, dict[int, tuple[int, int]]] = defaultdict(dict)
     for (number, line), values in frames.sums(list(zip(numbers, frames.line_numbers, strict=True))).items():
         by_line[number][line] = values
+    by_origin = frames.sums(
+        [(number, sources[one] in assumed) for number, one in zip(numbers, frames.functions, strict=True)]
+    )
     largest = sorted(frames.sums(numbers).items(), key=lambda item: (-item[1][1], item[0]))[:MAX_LISTINGS]
     return tuple(
-        Listing(versions[number].file, *values, _lines(dict(versions[number].text), by_line[number], limit))
+        Listing(
+            versions[number].file,
+            *values,
+            _lines(dict(versions[number].text), by_line[number], limit),
+            by_origin.get((number, True), (0, 0))[1],
+        )
         for number, values in largest
     )
 
@@ -87,6 +101,30 @@ def _versions(sources: Iterable[tuple[str, str]]) -> dict[tuple[str, str], _Vers
             texts[key].update(enumerate(found[3].split("\n"), int(found[2])))
     versions = {key: _Version(key[0], tuple(sorted(texts[key].items())[:MAX_TEXT_LINES])) for key in digests.values()}
     return {source: versions[key] for source, key in digests.items()}
+
+
+def _assumed_versions(
+    version_of: Mapping[tuple[str, str], _Version], sampled: Iterable[tuple[tuple[str, str], int]]
+) -> dict[tuple[str, str], _Version]:
+    """Return a version for each pair of file and system name that has no digest and fits the file's only text.
+
+    ``sampled`` has the pairs with their sampled line numbers. A sample on a blank line, or outside the lines that are
+    known of the text's version, shows that the code was different.
+    """
+    unknown: dict[tuple[str, str], set[int]] = defaultdict(set)
+    known: dict[str, dict[_Version, set[int]]] = defaultdict(lambda: defaultdict(set))
+    for source, line in set(sampled):
+        if not _SOURCE.fullmatch(source[1]):
+            unknown[source].add(line)
+        elif version_of[source].text:
+            known[source[0]][version_of[source]].add(line)
+    return {
+        source: version
+        for source, lines in unknown.items()
+        if len(known[source[0]]) == 1
+        for version, seen in known[source[0]].items()
+        if lines <= {0, *seen, *(line for line, text in version.text if text.strip())}
+    }
 
 
 def _lines(text: dict[int, str], values: dict[int, tuple[int, int]], limit: int) -> tuple[ListedLine, ...]:

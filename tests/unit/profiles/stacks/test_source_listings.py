@@ -54,3 +54,10 @@ def test_excerpts_of_one_file_are_combined_and_recursion_counts_once() -> None:
 def test_the_text_of_a_listing_is_limited() -> None:
     [(_, lines)] = listed(profile(source("a", "\n" * 60_000), 1))
     assert len(lines) == MAX_TEXT_LINES
+
+
+def test_samples_without_source_text_join_the_only_text_if_their_lines_fit() -> None:
+    with_text, without = profile(source("a", OLD), 48), profile("price", 47)
+    assert listed(with_text, without) == [(95, [(11, "def price():", 0), (12, "    return cached()", 95)])]
+    assert listings_of_function(merge_profiles([with_text, without]), "price", 10)[0].assumed_value == 47
+    assert [total for total, _ in listed(with_text, without, profile("price", 2, 13))] == [49, 48]
