@@ -25,6 +25,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
+from ingest.querier.call_metrics import CALL_METRICS, CallMetrics
 from ingest.querier.history import History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
@@ -46,6 +47,7 @@ METRICS: Final[Mapping[str, str]] = {
     "profile_function_self": "Like profile_value, but for one function excluding its callees.",
     "profile_function_total": "Like profile_value, but for one function including its callees.",
     "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
+    **CALL_METRICS,
 }
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"
@@ -93,7 +95,8 @@ class ProfileMetrics:
         """
         found: set[Labels] = set()
         for matchers in alternatives:
-            if _functions(matchers):
+            is_of_calls = any(_matches(matchers, METRIC_NAME_LABEL, name) for name in CALL_METRICS)
+            if _functions(matchers) or (is_of_calls and not _matches(matchers, METRIC_NAME_LABEL, VALUE)):
                 found.update(labels for labels, _, _ in self._matching(matchers, start_ms, end_ms))
                 continue
             if not _matches(matchers, METRIC_NAME_LABEL, VALUE):
@@ -108,6 +111,11 @@ class ProfileMetrics:
         functions = _functions(matchers)
         if not names or start_ms >= end_ms:
             return
+        if CALL_METRICS.keys() & names and not functions:
+            if _matches(matchers, TYPE, ""):
+                yield from self._calls(names, matchers, start_ms, end_ms)
+            if VALUE not in names:
+                return
         if not functions and VALUE not in names:
             raise QueryError(f'{names[0]} requires a function, as in {names[0]}{{function="main"}}')
         for one in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
@@ -117,6 +125,16 @@ class ProfileMetrics:
                 yield from self._values(one, matchers, start_ms, end_ms)
             elif functions:
                 yield from self._functions(one, functions[0], names, matchers, start_ms, end_ms)
+
+    def _calls(
+        self, names: Sequence[str], matchers: Sequence[Matcher], start_ms: int, end_ms: int
+    ) -> Iterator[tuple[Labels, I64, F64]]:
+        stored = _stored(one for one in matchers if one.name != TYPE)
+        metrics = CallMetrics(self._querier, Selection(self._tenants, stored, None, start_ms, end_ms))
+        for labels, points in metrics.series(names).items():
+            times_ms = sorted(points)
+            samples = _samples(np.array(times_ms), np.array([points[one] for one in times_ms]), metrics.step_ms)
+            yield labels, *_with_stale_markers(*samples, min(metrics.step_ms, _LOOKBACK_MS))
 
     def _values(
         self, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int

@@ -1,0 +1,115 @@
+"""Computes the PromQL metrics for the duration and the failures of calls, per service and handler.
+
+Like the quantiles of a Prometheus summary, each sample covers a sliding window and cannot be aggregated further. The
+calls of all processes are therefore merged here, with the arithmetic that the pages use.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from ingest.profiles.calls import (
+    BUCKET_CALLS,
+    BUCKET_DURATION,
+    FAILURES,
+    LABEL_METHOD,
+    LABEL_ROUTE,
+    LABEL_TASK,
+    LABEL_VARIANT,
+)
+from ingest.profiles.durations import DurationHistogram
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.profiles.stacks.columns import Labels
+from ingest.querier.duration_histograms import histograms_of
+from ingest.querier.service import Querier
+from ingest.querier.totals import Totals
+from ingest.querier.types import Selection, whole
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+
+DURATION: Final = "profile_call_duration_seconds"
+FAILURE_RATIO: Final = "profile_call_failure_ratio"
+CALL_METRICS: Final[Mapping[str, str]] = {
+    DURATION: "The quantiles 0.5, 0.95 and 0.99 of the duration of an endpoint's or task's calls over five minutes.",
+    FAILURE_RATIO: "The share of an endpoint's or task's calls that failed over five minutes, from 0 to 1.",
+}
+_QUANTILE: Final = "quantile"
+_QUANTILES: Final = ("0.5", "0.95", "0.99")
+_LABELS: Final = (LABEL_SERVICE_NAME, LABEL_ROUTE, LABEL_TASK, LABEL_METHOD, LABEL_VARIANT)
+_WINDOW_MS: Final = 5 * MS_PER_MINUTE
+#: (maximum range, step) pairs. Longer ranges have steps and windows of an hour.
+_STEPS_MS: Final = ((3 * MS_PER_HOUR, MS_PER_MINUTE), (25 * MS_PER_HOUR, _WINDOW_MS))
+
+#: A series' labels, a step, and the value at the end of that step.
+_Point = tuple[Labels, int, float]
+
+
+class CallMetrics:
+    """The call metrics of one selection. A label that a matcher names is added to the series' labels."""
+
+    def __init__(self, querier: Querier, sel: Selection) -> None:
+        range_ms = sel.end_ms - sel.start_ms
+        self.step_ms = step_ms = next((step for longest, step in _STEPS_MS if range_ms <= longest), MS_PER_HOUR)
+        self._querier = querier
+        self._window = max(1, _WINDOW_MS // step_ms)  #: in steps
+        self._quantile_matchers = [one for one in sel.matchers if one.name == _QUANTILE]
+        matchers = tuple(one for one in sel.matchers if one.name != _QUANTILE)
+        self._group_by = sorted({*_LABELS, *(one.name for one in matchers)})
+        earliest_ms = querier.bounds(replace(sel, start_ms=max(1, sel.start_ms - self._window * step_ms)))[0]
+        first, last = earliest_ms // step_ms + 1, sel.end_ms // step_ms
+        self._steps = last - first
+        self._selection = replace(sel, matchers=matchers, start_ms=first * step_ms, end_ms=last * step_ms - 1)
+
+    def series(self, names: Collection[str]) -> dict[Labels, dict[int, float]]:
+        """Return the values by timestamp of the named metrics' series. A window without calls has no value."""
+        found: dict[Labels, dict[int, float]] = defaultdict(dict)
+        for name, points in ((DURATION, self._durations), (FAILURE_RATIO, self._failure_ratios)):
+            if name in names and self._steps >= self._window:
+                for labels, step, value in points():
+                    named = tuple(sorted(pair for pair in (*labels, (METRIC_NAME_LABEL, name)) if pair[1]))
+                    found[named][self._selection.start_ms + (step + 1) * self.step_ms] = value
+        return found
+
+    def _durations(self) -> Iterator[_Point]:
+        quantiles = list(filter(self._is_selected, _QUANTILES))
+        calls, sums = self._totals(BUCKET_CALLS, by_leaf=True), self._totals(BUCKET_DURATION, by_leaf=True)
+        windows: dict[tuple[Labels, int], DurationHistogram] = defaultdict(DurationHistogram)
+        for (labels, step), histogram in histograms_of(calls, sums, lambda labels: labels).items():
+            for last in self._windows_of(step):
+                windows[labels, last] += histogram
+        for (labels, step), histogram in windows.items():
+            for quantile in quantiles:
+                if (duration_ns := histogram.quantile(float(quantile))) is not None:
+                    yield (*labels, (_QUANTILE, quantile)), step, duration_ns / 1e9
+
+    def _failure_ratios(self) -> Iterator[_Point]:
+        if not self._is_selected(""):
+            return
+        failures = self._window_sums(FAILURES)
+        # Only the profilers that send buckets count failures.
+        for (labels, step), calls in self._window_sums(BUCKET_CALLS).items():
+            if calls:
+                yield labels, step, min(1.0, failures[labels, step] / calls)
+
+    def _window_sums(self, kind: ProfileType) -> Counter[tuple[Labels, int]]:
+        totals = self._totals(kind)
+        sums: Counter[tuple[Labels, int]] = Counter()
+        for group, step, total in zip(totals.group.tolist(), totals.step.tolist(), totals.total.tolist(), strict=True):
+            for last in self._windows_of(step):
+                sums[totals.groups[group], last] += total
+        return sums
+
+    def _windows_of(self, step: int) -> range:
+        """Return the last steps of the complete windows that contain ``step``."""
+        return range(max(step, self._window - 1), min(step + self._window, self._steps))
+
+    def _is_selected(self, quantile: str) -> bool:
+        return all(one.matches(quantile) for one in self._quantile_matchers)
+
+    def _totals(self, kind: ProfileType, by_leaf: bool = False) -> Totals:
+        selection = replace(self._selection, profile_type=kind)
+        return whole(self._querier.totals(selection, self.step_ms, self._group_by, by_leaf))
