@@ -143,6 +143,9 @@ class IngestConfig:
     release_webhook: str = field(default="", repr=False)
     """Webhook URL for reports on new releases. Treated as a secret."""
 
+    added_receivers_enabled: bool = True
+    """Whether tenants' admins may add webhooks for their alerts. Workers then connect to hosts that they choose."""
+
     weekly_report: bool = False
     """Whether the release webhook also receives the weekly report. Off by default, since receivers expect only
     releases.

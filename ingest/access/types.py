@@ -49,6 +49,8 @@ class AccessAction(StrEnum):
     CHANGE_GROUP = "change-group"
     CHANGE_SETTING = "change-setting"
     CHANGE_RULES = "change-rules"
+    CHANGE_SILENCES = "change-silences"
+    CHANGE_RECEIVERS = "change-receivers"
     DELETE_BLOCKS = "delete-blocks"
     DELETE_PROFILES = "delete-profiles"
     LOGIN_FAILED = "login-failed"

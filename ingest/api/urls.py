@@ -36,9 +36,10 @@ from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
 from ingest.api.rest.occurrences import OccurrencesView
 from ingest.api.rest.overview import OverviewView
 from ingest.api.rest.push import PushView
-from ingest.api.rest.receivers import ReceiversView, ReceiverTestView
+from ingest.api.rest.receivers import ReceiversView, ReceiverTestView, ReceiverView
 from ingest.api.rest.releases import ReleasesView
 from ingest.api.rest.reports import ComparisonFileView, ReportView
+from ingest.api.rest.silences import SilencesView, SilenceView
 from ingest.api.rest.unknown import UnknownView
 from ingest.api.rest.upload import InspectFunctionView, InspectView, TimeOrderView, UploadView
 from ingest.api.services import RPCS
@@ -161,7 +162,10 @@ urlpatterns = [
     path("pyroscope/render-diff", render.RenderDiffView.as_view(), name="render-diff"),
     path("pyroscope/label-values", render.PyroscopeLabelValuesView.as_view(), name="render-label-values"),
     path("api/v1/alerts/groups", AlertGroupsView.as_view(), name="alert-groups"),
+    path("api/v1/silences", SilencesView.as_view(), name="silences"),
+    path("api/v1/silences/<uuid:silence>", SilenceView.as_view(), name="silence"),
     path("api/v1/receivers", ReceiversView.as_view(), name="receivers"),
+    path("api/v1/receivers/<str:name>", ReceiverView.as_view(), name="receiver"),
     path("api/v1/receivers/<str:name>/test", ReceiverTestView.as_view(), name="receiver-test"),
     path("api/v1/limits", limits.LimitsView.as_view(), name="limits"),
     path("api/v1/tenant_limits", limits.TenantLimitsView.as_view(), name="tenant-limits"),

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.payloads import explore_path
+from ingest.rules.payloads import MEASURE_LABEL, explore_path
 
 #: Maximum number of alerts whose labels a finding lists.
 _MAX_LISTED: Final = 6
@@ -68,7 +68,9 @@ def _details(alerts: Sequence[Alert]) -> tuple[str, ...]:
     For a single alert, return its labels. For several alerts, return only the labels that differ between them.
     """
     if len(alerts) == 1:
-        return tuple(f"{name}={text}" for name, text in alerts[0].labels if name not in ("alertname", "severity"))
+        return tuple(
+            f"{name}={text}" for name, text in alerts[0].labels if name not in ("alertname", "severity", MEASURE_LABEL)
+        )
     common = common_pairs([alert.labels for alert in alerts])
     listed = (
         ", ".join(f"{name}={text}" for name, text in alert.labels if name not in common)

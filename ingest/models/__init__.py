@@ -9,7 +9,7 @@ from ingest.models.installation import InstallationRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
 from ingest.models.reports import WeeklyReportRecord
-from ingest.models.rules import RuleGroup
+from ingest.models.rules import RuleGroup, SilenceRecord, TenantReceiver
 from ingest.models.tenants import Tenant, TenantChange, column_value, is_shard_size, is_tenant_id, limit_value
 
 __all__ = [
@@ -30,8 +30,10 @@ __all__ = [
     "PutAsideRecord",
     "RollupRecord",
     "RuleGroup",
+    "SilenceRecord",
     "Tenant",
     "TenantChange",
+    "TenantReceiver",
     "WeeklyReportRecord",
     "column_value",
     "is_shard_size",

@@ -42,3 +42,32 @@ class RuleGroup(models.Model):
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name} of {self.tenant}"
+
+
+class SilenceRecord(models.Model):
+    """A silence. Change rows through :mod:`ingest.adapters.alerting.silence_records`."""
+
+    id = models.UUIDField(primary_key=True, help_text="Also the id of its copy in the tenant's Alertmanager, if any.")
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES, db_index=True)
+    labels = models.TextField(help_text="The labels that an alert must have, as a JSON object.")
+    until_ms = models.BigIntegerField()
+    created_by = models.CharField(max_length=150)
+    comment = models.TextField()
+
+    def __str__(self) -> str:
+        return f"{self.labels} of {self.tenant}"
+
+
+class TenantReceiver(models.Model):
+    """A webhook for a tenant's alerts. Change rows through :mod:`ingest.adapters.alerting.tenant_receivers`."""
+
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES)
+    name = models.CharField(max_length=64)
+    url = models.TextField(help_text="Secret: only its origin is ever shown.")
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["tenant", "name"], name="one_receiver_of_a_name")]
+        ordering = ["tenant", "name"]
+
+    def __str__(self) -> str:
+        return f"{self.name} of {self.tenant}"

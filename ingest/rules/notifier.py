@@ -13,8 +13,9 @@ from typing import Protocol
 import msgspec
 import structlog
 
-from ingest.rules.alerts import Alert, is_due, with_notification
+from ingest.rules.alerts import Alert, AlertState, is_due, with_notification
 from ingest.rules.evaluation import RuleState, States
+from ingest.rules.silences import Silence, silence_of
 
 log = structlog.get_logger(__name__)
 
@@ -41,6 +42,8 @@ class Receiver:
     #: Sends one rule's alerts at the given time, and returns whether they were accepted. Raises
     #: ReceiverUnavailableError.
     send: Callable[[AlertOrigin, Sequence[Alert], int], bool]
+    #: Returns the silences that apply to this receiver.
+    silences: Callable[[AlertOrigin], Sequence[Silence]] = lambda _: ()
 
 
 class StateStore(Protocol):
@@ -75,17 +78,22 @@ class PendingNotifications:
     def tell(self, receiver: Receiver) -> None:
         """Send the due notifications to a receiver. A rejected notification does not stop the others.
 
-        Raises ReceiverUnavailableError.
+        A silenced alert stays due while it fires, and is sent if it outlasts its silence. Raises
+        ReceiverUnavailableError.
         """
         if not self.keeper.is_latest():
             return
+        silences = receiver.silences(self._origin)
         delivered: dict[str, Sequence[bool]] = {}
         try:
             for key, state in list(self._states.items()):
-                due = self._due(state, receiver)
-                chosen = [alert for alert, is_chosen in zip(state.alerts, due, strict=True) if is_chosen]
-                if chosen and receiver.send(self._origin, chosen, self._now_ms):
-                    delivered[key] = due
+                chosen, settled = [], []
+                for alert, is_wanted in zip(state.alerts, self._due(state, receiver), strict=True):
+                    is_sent = is_wanted and not _is_silenced(alert, receiver.name, silences)
+                    chosen += [alert] if is_sent else []
+                    settled.append(is_sent or (is_wanted and alert.state is AlertState.RESOLVED))
+                if any(settled) and (not chosen or receiver.send(self._origin, chosen, self._now_ms)):
+                    delivered[key] = settled
         finally:
             if delivered:
                 self._save_delivered(delivered, receiver.name)
@@ -110,6 +118,7 @@ class Notifier:
     def __init__(self, receiver: Receiver) -> None:
         self.receiver = receiver
         self._waiting: dict[int, PendingNotifications] = {}
+        self._is_closed = False
         self._changed = threading.Condition()
         threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
 
@@ -121,10 +130,18 @@ class Notifier:
             self._waiting[group] = pending
             self._changed.notify()
 
+    def close(self) -> None:
+        """Drop the queued notifications and end the thread."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+
     def _run(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._waiting)
+                self._changed.wait_for(lambda: self._waiting or self._is_closed)
+                if self._is_closed:
+                    return
                 pending = self._waiting.pop(next(iter(self._waiting)))
             try:
                 pending.tell(self.receiver)
@@ -141,11 +158,36 @@ class Notifier:
             one.keeper.try_again()
 
 
+class TenantNotifiers:
+    """The notifiers of receivers that are added and deleted while the process runs. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._running: dict[str, dict[str, Notifier]] = {}
+        self._lock = threading.Lock()
+
+    def of(self, tenant: str, receivers: Iterable[Receiver]) -> list[Notifier]:
+        """Return a notifier for each of the tenant's current receivers, and close those of its former receivers."""
+        with self._lock:
+            former = self._running.get(tenant, {})
+            self._running[tenant] = {one.name: former.pop(one.name, None) or Notifier(one) for one in receivers}
+            for notifier in former.values():
+                notifier.close()
+            return list(self._running[tenant].values())
+
+
 def is_known(states: States, receivers: Iterable[str]) -> bool:
     """Return whether every receiver has been notified of the current state of every alert."""
     names = list(receivers)
     alerts = [alert for state in states.values() for alert in state.alerts]
     return not any(is_due(alert, name, 0, None) for alert in alerts for name in names)
+
+
+def _is_silenced(alert: Alert, receiver: str, silences: Sequence[Silence]) -> bool:
+    """Return whether a silence suppresses the notification. A receiver that saw an alert fire also sees it resolve."""
+    last = alert.told.get(receiver)
+    if alert.state is AlertState.RESOLVED and last is not None and last.state is AlertState.FIRING:
+        return False
+    return silence_of(alert.labels, silences) is not None
 
 
 def _mark_notified(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlencode
 
 import xxhash
 
+from ingest.profiles.calls import handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.rules.alert_groups import common_pairs
 from ingest.rules.alerts import Alert, AlertState
@@ -17,6 +18,8 @@ from ingest.rules.notifier import AlertOrigin
 from ingest.rules.templates import Piece
 from ingest.text.chat_text import Escape
 
+#: The label by which the rules of the alert form (static/phlare/alert_presets.js) name what they measure.
+MEASURE_LABEL: Final = "phlare_measure"
 #: Maximum alerts per webhook message. The number of omitted alerts is sent as ``truncatedAlerts``.
 MAX_LISTED: Final = 100
 #: Interval at which an alert is resent to Alertmanager.
@@ -28,19 +31,23 @@ _BEFORE_MS: Final = 30 * 60_000
 
 
 def explore_path(alert: Alert, tenant: str) -> str:
-    """Return the Explore page path for the alert's service and time range, or "" if it has no service label."""
+    """Return the path of the page with the alert's service and time range, or "" if it has no service label."""
     labels = dict(alert.labels)
     if "service_name" not in labels:
         return ""
-    until = {"until": str(alert.resolved_ms)} if alert.resolved_ms else {}
-    parameters = {
-        "query": selector_text([Matcher("service_name", "=", labels["service_name"])]),
-        **({"type": labels["profile_type"]} if "profile_type" in labels else {}),
-        "from": str(alert.active_ms - _BEFORE_MS),
-        **until,
-        **({"tenant": tenant} if tenant else {}),
-    }
-    return f"/explore?{urlencode(parameters)}"
+    path, parameters = _page(labels)
+    parameters |= {"from": str(alert.active_ms - _BEFORE_MS), "until": str(alert.resolved_ms or ""), "tenant": tenant}
+    return f"{path}?{urlencode({name: text for name, text in parameters.items() if text})}"
+
+
+def _page(labels: Mapping[str, str]) -> tuple[str, dict[str, str]]:
+    service, measure, handler = labels["service_name"], labels.get(MEASURE_LABEL), handler_of(labels)
+    if measure is None:
+        query = selector_text([Matcher("service_name", "=", service)])
+        return "/explore", {"query": query, "type": labels.get("profile_type", "")}
+    if handler is None:
+        return "/service", {"service": service, "tab": "memory" if measure == "memory" else ""}
+    return "/endpoint", {"service": service, **handler.labels, "show": "failed" if measure == "failures" else ""}
 
 
 def for_alertmanager(origin: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> list[Any]:

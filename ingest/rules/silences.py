@@ -1,10 +1,10 @@
-"""Reads the silences of an Alertmanager, and finds the silence that applies to an alert."""
+"""Silences, their format in Alertmanager's API, and the alerts that they apply to."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 
 import msgspec
 
@@ -60,6 +60,25 @@ def active_silences(body: bytes) -> list[Silence]:
         for one in msgspec.json.decode(body, type=list[_ApiSilence])
         if one.status.state == "active"
     ]
+
+
+def matchers_of(labels: Mapping[str, str]) -> tuple[Matcher, ...]:
+    """Return the matchers for alerts that have all of these labels."""
+    return tuple(Matcher(name, "=", value) for name, value in sorted(labels.items()))
+
+
+def silence_request(silence: Silence, now_ms: int) -> bytes:
+    """Return the body of ``POST /api/v2/silences`` for a silence that has only equality matchers."""
+    return msgspec.json.encode(
+        {
+            "matchers": [_ApiMatcher(one.name, one.value, is_regex=False) for one in silence.matchers],
+            # Alertmanager moves a past start to the present; a start that is ahead of its clock would be pending.
+            "startsAt": datetime.fromtimestamp(now_ms // 1000 - 60, UTC),
+            "endsAt": datetime.fromtimestamp(silence.until_ms / 1000, UTC),
+            "createdBy": silence.created_by or "phlareweb",
+            "comment": silence.comment or "Created on the alerts page",
+        }
+    )
 
 
 def silence_of(labels: Texts, silences: Iterable[Silence]) -> Silence | None:

@@ -152,6 +152,8 @@ class RuleWorker:
     seconds: Callable[[], float] = time.monotonic
     started_seconds: float = -math.inf  #: process start time on the ``seconds`` clock
     claims: Claims = field(default_factory=Claims)
+    #: Returns the notifiers that get only the given tenant's alerts. Raises RetryLaterError.
+    tenant_notifiers: Callable[[str], Sequence[Notifier]] = lambda _: ()
 
     def evaluate_due(self) -> float | None:
         """Evaluate all due groups, and return the seconds until the next group is due.
@@ -210,13 +212,17 @@ class RuleWorker:
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.remove_if_notified(stored, states)
         pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))
-        for notifier in self.messengers:
+        for notifier in self._notifiers(stored, states):
             notifier.take(stored.id, pending)
+
+    def _notifiers(self, stored: StoredRuleGroup, states: States) -> Sequence[Notifier]:
+        has_alerts = any(state.alerts for state in states.values())
+        return [*self.messengers, *self.tenant_notifiers(stored.tenant)] if has_alerts else ()
 
     def remove_if_notified(self, stored: StoredRuleGroup, states: States) -> None:
         """Remove a deleted group once its series have ended and all receivers know that its alerts are resolved."""
         has_ended = stored.is_deleted and not any(state.series for state in states.values())
-        if has_ended and is_known(states, [one.receiver.name for one in self.messengers]):
+        if has_ended and is_known(states, [one.receiver.name for one in self._notifiers(stored, states)]):
             self.records.forget(stored)
 
 

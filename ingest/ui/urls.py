@@ -27,6 +27,7 @@ urlpatterns = [
     path("ring", views.ring, name="ring"),
     path("start", views.start, name="start"),
     path("status", views.status, name="status"),
+    path("tokens", views.tokens, name="tokens-page"),
     path("limits", views.limits, name="limits-page"),
     path("accounts/login/", sign_in.SignInView.as_view(), name="login"),
     path("accounts/logout/", LogoutView.as_view(next_page=settings.LOGOUT_REDIRECT_URL or "home"), name="logout"),

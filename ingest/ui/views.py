@@ -56,6 +56,12 @@ def alerts(request: HttpRequest) -> HttpResponse:
 
 
 @require_safe
+def tokens(request: HttpRequest) -> HttpResponse:
+    """Create, list and revoke API tokens."""
+    return render(request, "ingest/tokens.html", {"nav": "tokens", "origin": origin(request)})
+
+
+@require_safe
 def diff(request: HttpRequest) -> HttpResponse:
     """Compare two queries."""
     return render(request, "ingest/diff.html", {"nav": "diff", "sides": _SIDES})

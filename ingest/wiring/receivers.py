@@ -6,11 +6,13 @@ import hashlib
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 import msgspec
 import structlog
 from django.conf import settings
 
+from ingest.adapters.alerting import tenant_receivers
 from ingest.adapters.alerting.receiver_records import (
     ReceiverInfo,
     ReceiverKind,
@@ -35,6 +37,10 @@ OF_TENANT = ReceiverEndpoint(
     ReceiverInfo("own-alertmanager", ReceiverKind.ALERTMANAGER, "one per tenant", "own"), ServerUrl("", "", "")
 )
 
+# Re-exported for the API, which may not import adapters.
+add_receiver = tenant_receivers.add
+delete_receiver = tenant_receivers.delete
+
 
 def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
     """Return the configured receivers of the given kinds."""
@@ -51,6 +57,11 @@ def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
         if url
     ]
     return [*named, OF_TENANT] if config.alertmanager_program and ReceiverKind.ALERTMANAGER in kinds else named
+
+
+def added_to(tenant: str) -> Sequence[ReceiverEndpoint]:
+    """Return the receivers that the tenant's admins added. Raises UnavailableError."""
+    return tenant_receivers.endpoints(tenant or DEFAULT_TENANT) if settings.INGEST.added_receivers_enabled else ()
 
 
 def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | None:
@@ -110,8 +121,12 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverS
     if known is None:
         return None
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
-    if len(shared) == len(known):
-        return known
+    has_alertmanagers = len(shared) < len(known)
+    with suppress(UnavailableError):  # the operator's receivers are listed even while the database is down
+        if added := [one.named for tenant in tenants for one in added_to(tenant)]:
+            shared += _records().states(added)
+    if not has_alertmanagers:
+        return shared
     own = [_own_state(tenant) for tenant in tenants if alertmanager.config_of(tenant)]
     own.sort(key=lambda one: (bool(one[1].problem), bool(one[1].undelivered), bool(one[1].refused)), reverse=True)
     return [*shared, *own[:1]]
@@ -120,6 +135,12 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverS
 def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:
     [(named, record)] = _records().states([named_for(OF_TENANT.named, tenant)])
     return named, msgspec.structs.replace(record, undelivered=_records().undelivered(tenant))
+
+
+def find_receiver(name: str, tenant: str) -> ReceiverInfo | None:
+    """Return the operator's or the tenant's receiver of this name. Raises UnavailableError."""
+    configured = next((named for named, _ in listed() or () if named.name == name), None)
+    return configured or next((one.named for one in added_to(tenant) if one.named.name == name), None)
 
 
 def send_test(receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
@@ -136,17 +157,18 @@ def carry_out_test(order_name: str, reply_to: str) -> None:
 
 def _tested(request: ReceiverTestRequest) -> DeliveryResult:
     known = next((one for one in endpoints(*ReceiverKind) if one.named.name == request.receiver), None)
-    if known is None:
-        return DeliveryResult(
-            problem="The worker does not know this receiver.", advice="Give all processes the same settings."
-        )
     try:
+        known = known or next((one for one in added_to(request.tenant) if one.named.name == request.receiver), None)
+        if known is None:
+            return DeliveryResult(
+                problem="The worker does not know this receiver.", advice="Give all processes the same settings."
+            )
         endpoint = endpoint_for(known, request.tenant)
     except UnavailableError as error:
         return DeliveryResult(problem=str(error))
     if endpoint is None:
         return DeliveryResult(
-            problem="The tenant has no Alertmanager.", advice="Load a configuration with mimirtool or Grafana."
+            problem="No Alertmanager is configured.", advice="Load a configuration with mimirtool or Grafana."
         )
     return get_sender().send_test(endpoint, request, settings.INGEST.site_url, time.time_ns() // 1_000_000)
 

@@ -18,6 +18,7 @@ from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.administration.periodic import PeriodicRunner
+from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
@@ -27,11 +28,12 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.rules import payloads
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import RetryLaterError
-from ingest.rules.notifier import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError
+from ingest.rules.notifier import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError, TenantNotifiers
 from ingest.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
+from ingest.rules.silences import Silence
 from ingest.rules.worker import LANES, Claims, RuleWorker
-from ingest.wiring import processes, receivers
+from ingest.wiring import processes, receivers, silences
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.once import once
 from ring.errors import NotReadyError
@@ -83,6 +85,7 @@ def evaluate_due() -> float | None:
         time.monotonic,
         _started_seconds(),
         once("rule_claims", Claims),
+        _tenant_notifiers,
     )
     return worker.evaluate_due()
 
@@ -135,6 +138,20 @@ def _notifiers() -> Sequence[Notifier]:
     return once("messengers", build)
 
 
+def _tenant_notifiers(tenant: str) -> Sequence[Notifier]:
+    try:
+        return once("tenant_notifiers", TenantNotifiers).of(tenant, list(map(_receiver, receivers.added_to(tenant))))
+    except UnavailableError as error:
+        raise RetryLaterError(str(error)) from error
+
+
+def _silences(about: AlertOrigin) -> Sequence[Silence]:
+    try:
+        return silences.stored(about.tenant or DEFAULT_TENANT)
+    except UnavailableError:  # an unwanted message is better than a lost one
+        return ()
+
+
 def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
     def send(about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> bool:
         try:
@@ -153,8 +170,10 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
             raise ReceiverUnavailableError
         return not result.problem
 
-    again_ms = payloads.AGAIN_MS if endpoint.named.kind is ReceiverKind.ALERTMANAGER else None
-    return Receiver(endpoint.named.name, again_ms, send)
+    named = endpoint.named
+    if named.kind is ReceiverKind.ALERTMANAGER:  # it would report a withheld alert as resolved
+        return Receiver(named.name, payloads.AGAIN_MS, send)
+    return Receiver(named.digest if named.is_added else named.name, None, send, _silences)
 
 
 def shown_tenant(tenant: str) -> str:

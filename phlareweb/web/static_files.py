@@ -41,7 +41,7 @@ BUNDLES: Final[dict[str, Form]] = {"phlare/main.js": "esm", "phlare/theme.js": "
 #: Bundles for views and pages that most visits do not need. Each is loaded when it is first opened.
 ON_DEMAND: Final[dict[str, Form]] = {
     f"phlare/{name}.js": "esm"
-    for name in ("alerts", "graph", "heatmap", "function_view", "origins_menu", "side_by_side", "time_order")
+    for name in ("alerts", "graph", "heatmap", "function_view", "origins_menu", "side_by_side", "time_order", "tokens")
 }
 
 

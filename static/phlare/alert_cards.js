@@ -17,7 +17,7 @@ const profilesLink = (path) => link('Profiles', address(path));
 const statusBadge = (status, text = status) => element('span', { class: `badge alert-${status}` }, text);
 /** The unit is unknown, and a prefix such as M would be mistaken for MiB. */
 const valueText = (value) => (Math.abs(value) < 1000 ? quantity(value) : exact(Math.round(value), ''));
-const actions = (...items) => element('span', { class: 'alert-actions' }, items.filter(Boolean));
+export const actions = (...items) => element('span', { class: 'alert-actions' }, items.filter(Boolean));
 
 /** Annotations as paragraphs. The runbook annotation, which is shown as a link, is omitted. */
 function annotationTexts(annotations, runbookUrl) {
@@ -37,7 +37,7 @@ export class AlertCards {
 
   /** The card of one group. It has buttons for silences only if `maySilence`. */
   card(group, maySilence) {
-    const { id, name, query, alerts, annotations, labels: { alertname, severity, ...labels } } = group;
+    const { id, name, query, alerts, annotations, labels: { alertname, severity, phlare_measure: measure, ...labels } } = group;
     const [first] = alerts;
     const shared = (field) => (alerts.every((one) => one[field] === first[field]) ? first[field] : '');
     const common = { runbook: shared('runbook_url'), explore: shared('explore') };
@@ -61,7 +61,7 @@ export class AlertCards {
   row(group, { status, labels, annotations, value, active_ms: activeMs, runbook_url: runbook, explore }, common, maySilence) {
     return element('tr', {},
       cell(statusBadge(status)), cell(labelList(labels), annotationTexts(annotations, runbook)),
-      numberCell(value === null ? '' : element('span', { title: value }, `value ${valueText(value)}`)),
+      numberCell(value === null || group.labels.phlare_measure ? '' : element('span', { title: value }, `value ${valueText(value)}`)),
       numberCell(element('span', { title: dateTime(activeMs) }, `began ${since(activeMs)}`)),
       cell(actions(!common.runbook && runbookLink(runbook), !common.explore && profilesLink(explore),
         maySilence && status !== 'silenced' && this.silenceButton({ ...group.labels, ...labels }, Object.values(labels).join(' '), 'Silence', 'quiet'))));
@@ -72,7 +72,8 @@ export class AlertCards {
   }
 
   silenceNote(silence, mayExpire) {
-    return element('p', { class: 'silence-note' }, `Silenced until ${dateTime(silence.until_ms)} by ${silence.created_by}: ${silence.comment}`,
+    const { until_ms: untilMs, created_by: author, comment } = silence;
+    return element('p', { class: 'silence-note' }, `Silenced until ${dateTime(untilMs)}${author && ` by ${author}`}${comment && `: ${comment}`}`,
       mayExpire && element('button', { 'data-key': silence.id, onclick: () => this.onexpire(silence) }, 'Expire silence'));
   }
 }

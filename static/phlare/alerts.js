@@ -1,17 +1,21 @@
-// The alerts page: pending and firing alerts, their receivers, and the health of each rule.
-import { AlertCards, graphAddress } from './alert_cards.js';
+// The alerts page: pending and firing alerts, their rules and their receivers.
+import { AlertCards, actions, graphAddress } from './alert_cards.js';
+import { openAlertForm, openGroupEditor, rulesPath } from './alert_form.js';
+import { HANDLER_LABELS, describe, presetOf } from './alert_presets.js';
+import { confirmDeletion, openForm, postJson } from './form_dialog.js';
 import { age } from './format.js';
 import { $, act, cell, element, failure, getJson, refill, request, showNotices } from './page.js';
 import { Poller } from './poller.js';
 import { since } from './server_clock.js';
-import { SilenceDialog } from './silence_dialog.js';
+import { openSilenceDialog } from './silence_dialog.js';
 import { PageState } from './state.js';
 import { dateTime } from './time_range.js';
 
 const SOURCES = ['/api/v1/alerts/groups', '/prometheus/api/v1/rules?exclude_alerts=true', '/api/v1/receivers'];
 
-const state = new PageState({ rule: '', silence: '' }); // links of the home page name a rule, and may ask to silence it
-const dialog = new SilenceDialog((untilMs) => report(['ok', `Silenced until ${dateTime(untilMs)}.`]));
+// Links name a rule and may ask to silence it, or they ask for the form of a new alert.
+const ACTIONS = Object.fromEntries(['silence', 'new', 'service', ...HANDLER_LABELS].map((name) => [name, '']));
+const state = new PageState({ rule: '', ...ACTIONS });
 const cards = new AlertCards({ onsilence: openDialog, onexpire: expire, onexpand: () => showAlerts(poller.data[0]) });
 let isFirstResponse = true;
 
@@ -22,24 +26,36 @@ function report(notice) {
 
 function openDialog(labels) {
   const [alerts, , { receivers }] = poller.data;
-  dialog.open(labels, alerts, receivers);
+  openSilenceDialog(labels, alerts, receivers, (silence) => report(['ok', `Silenced until ${dateTime(silence.until_ms)}.`]));
 }
 
 async function expire({ id }) {
   try {
-    await request(`/alertmanager/api/v2/silence/${encodeURIComponent(id)}`, { method: 'DELETE' });
+    await request(`/api/v1/silences/${encodeURIComponent(id)}`, { method: 'DELETE' });
     report(['ok', 'The silence has expired.']);
   } catch (error) { report(failure('Could not expire the silence', error)); }
 }
 
-function showAlerts({ groups, may_silence: maySilence }) {
+function showAlerts({ groups, silences, may_silence: maySilence }) {
+  const shown = new Set(groups.flatMap((group) => group.alerts.map((one) => one.silence?.id)));
+  const others = silences.filter(({ id }) => !shown.has(id));
   refill($('alerts'), ...groups.map((group) => cards.card(group, maySilence)));
+  refill($('silences'), ...others.map((one) => element('div', {}, element('code', {}, one.selector), cards.silenceNote(one, maySilence))));
+  $('silences').parentNode.hidden = !others.length;
 }
 
-/** Go to the rule in the URL, and open the dialog if the URL asks for it. */
+function reportSaved() {
+  const { receivers, may_add: mayAdd } = poller.data[2];
+  report(getsAlerts(receivers) ? ['ok', 'Saved.'] : ['info', 'Saved. Without a receiver, alerts appear only here and on the home page.',
+    mayAdd && element('button', { onclick: addReceiver }, 'Add a receiver')]);
+}
+
+/** Go to the rule in the URL, and open the dialog that the URL asks for. */
 function followLink({ groups, may_silence: maySilence }) {
-  const { rule, silence } = state.values, group = groups.find(({ id }) => id === rule);
-  state.set({ silence: '' }, { replace: true }); // a reload must not open the dialog again
+  const { rule, silence, new: measure, service, ...handler } = state.values, group = groups.find(({ id }) => id === rule);
+  state.set(ACTIONS, { replace: true }); // a reload must not open the dialog again
+  if (measure && maySilence) openAlertForm({ measure, scope: { service_name: service, ...handler } }, reportSaved);
+  else if (measure) showNotices([['info', 'Creating an alert requires the admin role.']], $('silence-outcome'));
   if (!rule) return;
   if (!group) { showNotices([['info', 'The linked rule has no active alerts now.']], $('silence-outcome')); return; }
   $(`rule-${rule}`).scrollIntoView({ block: 'nearest' });
@@ -66,28 +82,60 @@ function lagText(groups) {
   return `evaluation is late in ${late.length} of ${groups.length} groups: ${late[0].file}/${late[0].name} by ${age(late[0].lag)}`;
 }
 
-function show([alerts, { data: { groups } }, { receivers, is_known: isKnown, may_test: mayTest }]) {
-  fill('receivers', receivers.map(({ state, name, address: where, told_at: notifiedAt, message }) => [
-    state, element('span', {}, name, element('small', {}, where)), message, notifiedAt && since(notifiedAt),
-    mayTest && element('button', {
-      'aria-label': `Test ${name}`, onclick: () => act(`Testing ${name}`, 'POST', `/api/v1/receivers/${name}/test`).then(() => poller.now()),
-    }, 'Test'),
-  ]));
-  $('nobody').hidden = receivers.length || !isKnown;
-  const rules = groups.flatMap((group) => group.rules);
-  showAlerts(alerts);
-  fill('rules', rules.map((rule) => [
+const getsAlerts = (receivers) => receivers.some(({ kind }) => kind !== 'release-webhook');
+const button = (text, subject, onclick) => element('button', { 'aria-label': `${text} ${subject}`, onclick }, text);
+
+function addReceiver() {
+  $('receiver-form').reset();
+  openForm('receiver', 'Could not add the receiver', async () => {
+    await postJson('/api/v1/receivers', { name: $('receiver-name').value, url: $('receiver-url').value });
+    report(['ok', 'The receiver is added. Click Test to send it a message.']);
+  });
+}
+
+function receiverRow({ state, name, address: where, told_at: notifiedAt, message, is_added: isAdded }, isAdmin) {
+  const path = `/api/v1/receivers/${encodeURIComponent(name)}`;
+  const test = () => act(`Testing ${name}`, 'POST', `${path}/test`).then(() => poller.now());
+  const remove = () => confirmDeletion(`Delete the receiver ${name}?`, path, () => report(['ok', `${name} is deleted.`]));
+  return [
+    state, element('span', {}, name, name !== 'own-alertmanager' && element('small', {}, where)), message, notifiedAt && since(notifiedAt),
+    isAdmin && actions(button('Test', name, test), isAdded && button('Delete', name, remove)),
+  ];
+}
+
+/** The rows of a group's rules. A group is edited and deleted as a whole. */
+function ruleRows(group, isAdmin) {
+  const preset = presetOf(group), { file, name, rules } = group;
+  const subject = rules.length > 1 ? `the group ${name} with its ${rules.length} rules` : rules[0].name;
+  const edit = () => (preset ? openAlertForm(preset, reportSaved, group)
+    : openGroupEditor(group, reportSaved).catch((error) => report(failure('Could not load the group', error))));
+  const remove = () => confirmDeletion(`Delete ${subject}?`, rulesPath(file, name), () => report(['ok', `Deleted ${subject}.`]));
+  return rules.map((rule) => [
     rule.lastError ? 'error' : rule.state ?? 'recording', element('a', { href: graphAddress(rule.query) }, rule.name),
-    rule.lastError || element('code', {}, rule.query), evaluatedText(rule.lastEvaluation),
-  ]));
+    rule.lastError || (preset ? describe(preset) : element('code', {}, rule.query)), evaluatedText(rule.lastEvaluation),
+    isAdmin && actions(button('Edit', rule.name, edit), button('Delete', subject, remove)),
+  ]);
+}
+
+function show([alerts, { data: { groups } }, { receivers, is_known: isKnown, may_test: isAdmin, may_add: mayAdd }]) {
+  const rules = groups.flatMap((group) => ruleRows(group, isAdmin));
+  showAlerts(alerts);
+  fill('rules', rules);
+  fill('receivers', receivers.map((one) => receiverRow(one, isAdmin)));
+  $('nobody').hidden = getsAlerts(receivers) || !isKnown;
+  $('new-alert').hidden = !isAdmin;
+  $('new-receiver').hidden = !mayAdd;
   $('lag').textContent = lagText(groups);
   $('quiet').hidden = alerts.groups.length || !rules.length;
+  $('rules').parentNode.hidden = !rules.length;
   $('none').hidden = rules.length;
   $('to-graph').href = graphAddress('');
   if (isFirstResponse) followLink(alerts);
   isFirstResponse = false;
 }
 
+$('new-alert').addEventListener('click', () => openAlertForm({}, reportSaved));
+$('new-receiver').addEventListener('click', addReceiver);
 const poller = new Poller({
   what: 'the alerts', host: $('rules'), seconds: 15, show,
   request: (signal) => Promise.all(SOURCES.map((path) => getJson(path, { signal }))),

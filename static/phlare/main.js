@@ -16,6 +16,7 @@ const PAGES = {
   ring: () => import('./ring.js'),
   limits: () => import('./limits.js'),
   alerts: onDemand('alerts'),
+  tokens: onDemand('tokens'),
   graph: onDemand('graph'),
   status: () => import('./status.js'),
 };

@@ -166,6 +166,11 @@ def test_the_first_remote_write_can_be_charted_and_its_query_saved_as_a_rule(
     expect(page.locator("#rule")).to_be_hidden()
     page.get_by_role("link", name="Open alerts").click()
     expect(page.locator("#rules code")).to_have_text([f"{METRIC} > {600 * MIB}"])
+    page.get_by_role("button", name="Edit").click()
+    text = page.get_by_role("textbox", name="Prometheus rule group")
+    text.fill(text.input_value().replace(str(600 * MIB), "1e9"))
+    page.get_by_role("button", name="Save group").click()
+    expect(page.locator("#rules code")).to_have_text([f"{METRIC} > 1e9"])
 
 
 def test_a_spike_leads_to_the_profiles_of_its_pod_and_time(open_page: OpenPage, server: Cluster) -> None:
@@ -250,7 +255,7 @@ def test_a_firing_alert_is_silenced_in_two_clicks(open_page: OpenPage, server: C
     expect(page.locator(".alert-group h3")).to_have_text(["NearLimit", "MemoryHigh"])
 
 
-def test_alert_markup_is_escaped_and_silencing_requires_an_alertmanager(open_page: OpenPage, server: Cluster) -> None:
+def test_alert_markup_is_escaped_and_silencing_needs_no_alertmanager(open_page: OpenPage, server: Cluster) -> None:
     page = open_page(port=server.port)
     admin = Admin(page, "markup")
     admin.fire(
@@ -270,5 +275,6 @@ def test_alert_markup_is_escaped_and_silencing_requires_an_alertmanager(open_pag
     page.go_back()
     expect(page.locator(".alert-group")).to_contain_text("runbook_url: javascript:alert(1)")
     page.get_by_role("button", name="Silence").click()
-    expect(page.locator("#silence")).to_contain_text("Silences need an Alertmanager for this tenant: load a config")
-    expect(page.get_by_role("button", name="Create silence")).to_be_hidden()
+    page.get_by_label("Comment").fill(MARKUP)
+    page.get_by_role("button", name="Create silence").click()
+    expect(page.locator(".silence-note")).to_contain_text(f"by ada: {MARKUP}")

@@ -1,6 +1,6 @@
 """Stores the state of notification receivers in Redis. Workers write the state; pages and commands read it.
 
-Only workers have the receivers' full URLs. The stored state contains no secrets.
+The stored state contains no secrets.
 """
 
 from __future__ import annotations
@@ -50,7 +50,8 @@ class ReceiverInfo(msgspec.Struct, frozen=True):
     name: str
     kind: ReceiverKind
     origin: str  #: scheme, host and port of the URL
-    digest: str  #: hash of the full URL, so that changing the URL resets the state
+    digest: str  #: key of its state; changes with the URL
+    is_added: bool = False  #: added by a tenant's admin, not configured by the operator
 
 
 class NotificationSubject(msgspec.Struct, frozen=True, array_like=True):

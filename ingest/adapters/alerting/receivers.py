@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -36,12 +36,13 @@ log = structlog.get_logger(__name__)
 
 #: Relative to an Alertmanager's base URL.
 _ALERTS_PATH: Final = "/api/v2/alerts"
+_CHECK_URL: Final = "Check that the URL is an incoming webhook. For Discord, append /slack."
 _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 
 
 @dataclass(frozen=True, slots=True)
 class ReceiverEndpoint:
-    """A notification receiver with its full URL. The URL is secret, and only workers know it."""
+    """A notification receiver with its full URL. The URL is secret."""
 
     named: ReceiverInfo
     address: ServerUrl
@@ -77,7 +78,10 @@ class NotificationSender:
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> DeliveryResult:
         """Send a message and record the result."""
-        return self.note(endpoint, subject, post(endpoint.address, path, message, headers))
+        result = post(endpoint.address, path, message, headers)
+        if endpoint.named.is_added:  # a tenant's admin must not be able to read from hosts in the workers' network
+            result = replace(result, said="", advice=_CHECK_URL if result.is_rejection else result.advice)
+        return self.note(endpoint, subject, result)
 
     def note(self, endpoint: ReceiverEndpoint, subject: NotificationSubject, result: DeliveryResult) -> DeliveryResult:
         """Record a delivery result, and log when a receiver starts failing or recovers."""
@@ -88,7 +92,7 @@ class NotificationSender:
             event, outcome = "message_refused", "refused"
         else:
             event, outcome = "receiver_failed", "failed"
-        count_message(named.name, outcome)
+        count_message("added" if named.is_added else named.name, outcome)
         if self._record_result(named, subject, result):
             found = {"problem": result.problem, "hint": result.advice, "answer": result.said}
             found |= {"tenant": subject.tenant, "about": subject.name} if result.is_rejection else {}

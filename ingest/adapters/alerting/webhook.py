@@ -1,4 +1,4 @@
-"""Posts notifications to the URLs that the operator configured, and tracks which releases have been announced."""
+"""Posts notifications to receivers, and tracks which releases have been announced."""
 
 from __future__ import annotations
 

@@ -88,6 +88,12 @@ def caller_of(request: Request) -> Principal:
     return found if isinstance(found, Principal) else Principal("", is_operator=not settings.ACCESS_ENABLED)
 
 
+def actor_in(request: HttpRequest) -> Actor:
+    """Return the sender of a request for the audit log. Without access control, the sender may be unknown."""
+    principal = principal_of(request)
+    return actor_of(request, principal.name if isinstance(principal, Principal) else UNKNOWN)
+
+
 def token_of(request: Request) -> str:
     """Return the token in the Authorization header, or an empty string.
 

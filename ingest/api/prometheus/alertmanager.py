@@ -15,13 +15,13 @@ from rest_framework.request import Request
 
 from ingest.access.types import Principal
 from ingest.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, parse_config
-from ingest.api.access.credentials import principal_of
+from ingest.api.access.credentials import actor_in, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.prometheus import responses
-from ingest.api.prometheus.rules import actor_in, yaml_response
+from ingest.api.prometheus.rules import yaml_response
 from ingest.api.prometheus.view import PrometheusView
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
@@ -110,13 +110,13 @@ class ConfigView(_AlertmanagerView):
         text = settings_text(self.body(request))
         if isinstance(text, Rejection):
             raise InvalidConfigError(text.message)
-        load_config(self.tenant(), parse_config(text), actor_in(request))
+        load_config(self.tenant(), parse_config(text), actor_in(request._request))
         return HttpResponse(status=201)
 
     @extend_schema(operation_id="deleteAlertmanagerConfig", responses={200: None})
     def delete(self, request: Request) -> HttpResponse:
         """Delete the configuration. This also removes the tenant's Alertmanager and its silences."""
-        delete_config(self.tenant(), actor_in(request))
+        delete_config(self.tenant(), actor_in(request._request))
         return HttpResponse()
 
 

@@ -13,8 +13,7 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
-from ingest.access.types import UNKNOWN, Principal
-from ingest.api.access.credentials import actor_of, principal_of
+from ingest.api.access.credentials import actor_in
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
 from ingest.api.http.rejections import RequestRejectedError
@@ -127,7 +126,7 @@ class _ConfigView(PrometheusView):
 
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
         """Delete one group, or the whole namespace if ``name`` is None."""
-        if not delete_groups(self.tenant(), namespace, name, actor_in(request)):
+        if not delete_groups(self.tenant(), namespace, name, actor_in(request._request)):
             return responses.failure(404, "not_found", "group does not exist")
         return _accepted()
 
@@ -145,7 +144,7 @@ class _ConfigView(PrometheusView):
             if taken := [group.name for group in groups if group.name in existing]:
                 message = f"The namespace {namespace} already has a group named {', '.join(taken)}."
                 return responses.failure(412, "bad_data", message)
-        save_groups(self.tenant(), namespace, groups, actor_in(request))
+        save_groups(self.tenant(), namespace, groups, actor_in(request._request))
         return _accepted()
 
 
@@ -224,12 +223,6 @@ class GroupView(_ConfigView):
         if len(found) > 1:
             raise BadParameterError(f"{address} matches several namespaces or groups; rename one of them")
         return next(iter(found), (first, rest))
-
-
-def actor_in(request: Request) -> Any:
-    """Return the sender of a request, for the audit log."""
-    principal = principal_of(request._request)
-    return actor_of(request._request, principal.name if isinstance(principal, Principal) else UNKNOWN)
 
 
 def _accepted() -> HttpResponse:

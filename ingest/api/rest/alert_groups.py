@@ -13,25 +13,16 @@ from rest_framework.request import Request
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
+from ingest.api.rest.silences import SilenceResponse, silence_document
 from ingest.api.rest.view import ApiView
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
 from ingest.rules.payloads import explore_path
-from ingest.rules.silences import Silence
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.rules import shown_tenant
 
 
 def _pairs(help_text: str) -> serializers.DictField:
     return serializers.DictField(child=serializers.CharField(), help_text=help_text)
-
-
-class SilenceResponse(serializers.Serializer):
-    """An active silence in the tenant's Alertmanager."""
-
-    id = serializers.CharField()
-    until_ms = serializers.IntegerField()
-    created_by = serializers.CharField()
-    comment = serializers.CharField()
 
 
 class ActiveAlertResponse(serializers.Serializer):
@@ -66,6 +57,7 @@ class AlertGroupsResponse(ShownResponse):
     """Active alerts by rule."""
 
     groups = AlertGroupResponse(many=True)
+    silences = SilenceResponse(many=True, help_text="All active silences, including those that match no alert now.")
     may_silence = serializers.BooleanField(
         help_text="Whether the caller has the admin scope, which is required to manage silences."
     )
@@ -88,6 +80,7 @@ class AlertGroupsView(ApiView):
         return self.shown(
             {
                 "groups": [_group(group) for group in found.groups],
+                "silences": [silence_document(one) for one in found.silences],
                 "may_silence": all(caller.may(tenant, Scope.ADMIN) for tenant in self.tenants()),
                 "silences_problem": found.silences_problem,
             }
@@ -120,9 +113,5 @@ def _alert(one: ActiveAlert, labels: dict[str, str], annotations: dict[str, str]
         "active_ms": alert.active_ms,
         "runbook_url": one.runbook_url,
         "explore": explore_path(alert, tenant),
-        "silence": one.silence and _silence(one.silence),
+        "silence": one.silence and silence_document(one.silence),
     }
-
-
-def _silence(one: Silence) -> dict[str, Any]:
-    return {"id": one.id, "until_ms": one.until_ms, "created_by": one.created_by, "comment": one.comment}

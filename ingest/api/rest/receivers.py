@@ -1,24 +1,25 @@
-"""REST endpoints for the status of notification receivers, and for sending test messages."""
+"""REST endpoints that list, add, delete and test notification receivers."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from django.conf import settings
+from django.core.exceptions import ValidationError
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.access.types import Principal
-from ingest.api.access.credentials import principal_of
+from ingest.api.access.credentials import actor_in, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.receivers import listed, listed_for, send_test
+from ingest.wiring.receivers import add_receiver, delete_receiver, find_receiver, listed_for, send_test
 from ingest.wiring.rules import shown_tenant
 
 _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
@@ -34,6 +35,7 @@ class ReceiverResponse(serializers.Serializer):
     )
     state = serializers.ChoiceField(choices=["working", "failing", "untested"])
     address = serializers.CharField(help_text="Scheme, host and port of the receiver's URL.")
+    is_added = serializers.BooleanField(help_text="Whether a tenant's admin added it, so that it can be deleted.")
     told_at = serializers.IntegerField(allow_null=True, help_text="When the receiver last accepted a message.")
     failing_since = serializers.IntegerField(
         allow_null=True, help_text="When deliveries began to fail; null while they succeed."
@@ -60,6 +62,14 @@ class ReceiversResponse(serializers.Serializer):
         )
     )
     may_test = serializers.BooleanField(help_text="Whether the caller may test the receivers.")
+    may_add = serializers.BooleanField(help_text="Whether the caller may add receivers.")
+
+
+class NewReceiver(serializers.Serializer):
+    """A webhook to add."""
+
+    name = serializers.CharField()
+    url = serializers.CharField(max_length=2048, help_text="HTTP or HTTPS URL. Only its origin is shown afterwards.")
 
 
 class TestResponse(serializers.Serializer):
@@ -75,18 +85,57 @@ class TestResponse(serializers.Serializer):
 class ReceiversView(ApiView):
     """Receivers of alerts and releases."""
 
+    def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
+        """Require the admin scope for adding a receiver."""
+        self.scope = Scope.ADMIN if request.method == "POST" else Scope.QUERY
+        super().initial(request, *args, **kwargs)
+
     @extend_schema(operation_id="receivers", responses={200: ReceiversResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the receivers of alert and release notifications, with their delivery status."""
         known, tenants = listed_for(self.tenants()), {shown_tenant(tenant) for tenant in self.tenants()}
         found = [_receiver_document(named, record, tenants) for named, record in known or ()]
-        return json_response({"receivers": found, "is_known": known is not None, "may_test": self._may_test(request)})
+        may_test = self._may_test(request)
+        may_add = may_test and settings.INGEST.added_receivers_enabled
+        return json_response(
+            {"receivers": found, "is_known": known is not None, "may_test": may_test, "may_add": may_add}
+        )
+
+    @extend_schema(
+        operation_id="addReceiver",
+        request={"application/json": NewReceiver},
+        responses={204: None, 400: ErrorResponse, **_ERRORS},
+    )
+    def post(self, request: Request) -> HttpResponse:
+        """Add a webhook that gets a message when one of the tenant's alerts fires or resolves."""
+        if not settings.INGEST.added_receivers_enabled:
+            message = "Adding receivers is disabled on this server (PHLARE_ADDED_RECEIVERS_ENABLED)."
+            raise RequestRejectedError(Rejection(Reason.FORBIDDEN, message))
+        new = self.read_json(NewReceiver)
+        try:
+            add_receiver(self.tenant(), new["name"], new["url"], actor_in(request._request))
+        except ValidationError as error:
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
+        return HttpResponse(status=204)
 
     def _may_test(self, request: Request) -> bool:
         if not settings.ACCESS_ENABLED:
             return True
         principal = principal_of(request._request)
         return isinstance(principal, Principal) and all(principal.may(one, Scope.ADMIN) for one in self.tenants())
+
+
+class ReceiverView(ApiView):
+    """A receiver that a tenant's admin added."""
+
+    scope = Scope.ADMIN
+
+    @extend_schema(operation_id="deleteReceiver", responses={204: None, **_ERRORS, 404: ErrorResponse})
+    def delete(self, request: Request, name: str) -> HttpResponse:
+        """Delete an added receiver."""
+        if not delete_receiver(self.tenant(), name, actor_in(request._request)):
+            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"No receiver named {name!r} was added."))
+        return HttpResponse(status=204)
 
 
 class ReceiverTestView(ApiView):
@@ -102,7 +151,7 @@ class ReceiverTestView(ApiView):
     def post(self, request: Request, name: str) -> HttpResponse:
         """Send a test message from a worker to the receiver's configured URL, and return the result."""
         tenant = self.tenant()
-        receiver = next((named for named, _ in listed() or () if named.name == name), None)
+        receiver = find_receiver(name, tenant)
         if receiver is None:
             raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no receiver {name!r}."))
         principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
@@ -126,6 +175,7 @@ def _receiver_document(named: Any, record: Any, tenants: set[str]) -> dict[str, 
         "kind": named.kind.value,
         "state": state,
         "address": named.origin,
+        "is_added": named.is_added,
         "told_at": record.told_ms or None,
         "failing_since": record.failing_ms or None,
         "failures": record.failures,

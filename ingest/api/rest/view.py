@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 from uuid import UUID
 
+import msgspec
 from django.http import HttpRequest, HttpResponse
 from rest_framework.renderers import JSONRenderer
 from rest_framework.request import Request
@@ -14,6 +15,7 @@ from rest_framework.serializers import BooleanField, Serializer, ValidationError
 from rest_framework.views import APIView
 
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
+from ingest.api.http.body import read_body
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError, handle
@@ -22,9 +24,11 @@ from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
-from ingest.profiles.reasons import Rejection
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult
 from ingest.wiring.named_queries import running_query
+
+_MAX_JSON_BYTES = 16 * 1024
 
 
 class ApiView(APIView):
@@ -100,6 +104,24 @@ class ApiView(APIView):
                 {**query.errors, **{name[:40]: "is no parameter." for name in self.request.unread[:3]}}
             )
         checked: dict[str, Any] = query.validated_data
+        return checked
+
+    def read_json(self, serializer: type[Serializer]) -> dict[str, Any]:
+        """Return the validated fields of a small JSON body.
+
+        The content type is required, because a page of another site cannot send it without the server's consent.
+        """
+        if self.request._request.content_type != "application/json":
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, "Set Content-Type to application/json."))
+        body = read_body(self.request.META, _MAX_JSON_BYTES)
+        if isinstance(body, Rejection):
+            raise RequestRejectedError(body)
+        try:
+            fields = serializer(data=msgspec.json.decode(body, type=dict))
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"The body is invalid: {error}.")) from error
+        fields.is_valid(raise_exception=True)
+        checked: dict[str, Any] = fields.validated_data
         return checked
 
     def check(self, result: QueryResult[Any]) -> None:

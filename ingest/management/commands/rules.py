@@ -24,7 +24,7 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
 from ingest.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
 from ingest.text.units import counted
-from ingest.wiring.receivers import listed, listed_for, send_test
+from ingest.wiring.receivers import find_receiver, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 
 _EXAMPLES = """
@@ -105,7 +105,7 @@ class Command(CommandWithExamples):
         self.stdout.write(f"{counted(rules, 'rule')} in {counted(len(groups), 'group')} of {namespace}")
 
     def _receivers(self, name: str | None, tenant: str) -> None:
-        known = listed_for((tenant,)) if name is None else listed()
+        known = listed_for((tenant,))
         if name is None:
             for named, record in known or ():
                 self.stdout.write(f"{named.name} ({named.origin}): {_describe_receiver(record)}")
@@ -117,7 +117,7 @@ class Command(CommandWithExamples):
                 )
                 self.stdout.write(why)
             return
-        receiver = next((named for named, _ in known or () if named.name == name), None)
+        receiver = find_receiver(name, tenant)
         if receiver is None:
             raise CommandError(f"there are {', '.join(named.name for named, _ in known or ()) or 'no receivers'}")
         result = send_test(receiver, shown_tenant(tenant), operator_name())

@@ -34,8 +34,7 @@ def test_alert_groups_report_why_silences_are_unavailable(site: Site, settings) 
         return str(site.call(Persona.MEMBER, "GET", "/api/v1/alerts/groups").json()["silences_problem"])
 
     assert site.call(Persona.ADMIN, "POST", f"/{RULES}/n", "name: g").status_code == 202
-    assert "set PHLARE_ALERTMANAGER_PROGRAM" in problem()
-    assert "create the silence there" in problem(alertmanager_urls=("http://127.0.0.1:9093",))
+    assert problem() == ""
     record = AlertmanagerRecord.objects.create(tenant="ours")
     assert "phlareweb alertmanagers" in problem(alertmanager_program="alertmanager")
     with serving(ScriptedResponse(500)) as alertmanager:

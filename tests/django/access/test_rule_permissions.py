@@ -123,6 +123,23 @@ def test_the_time_until_the_earliest_due_group_is_returned(site: Site) -> None:
     assert rule_records.until_due_ms() == pytest.approx(600_000, abs=60_000)
 
 
+@pytest.mark.parametrize("ahead_ms", [200_000, 86_400_000])
+def test_rules_run_again_after_the_clock_was_ahead(site: Site, monkeypatch: pytest.MonkeyPatch, ahead_ms: int) -> None:
+    site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
+    with monkeypatch.context() as patch:
+        patch.setattr(rule_records, "database_now_ns", lambda: time.time_ns() + ahead_ms * 10**6)
+        evaluate()
+    assert rule_records.take(()) is None
+    rule_records.rewind()
+    stored = rule_records.take(())
+    assert stored is not None
+    state = stored.states()[stored.group.rule_keys()[0]]
+    assert state.alerts[0].state == "firing"
+    assert state.until_ms < state.alerts[0].fired_ms <= stored.now_ms
+    rule_records.rewind()
+    assert rule_records.is_latest(stored), "a lease is not mistaken for a clock step"
+
+
 def test_a_group_is_leased_to_one_worker_at_a_time(site: Site) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
     first = rule_records.take(())

@@ -34,7 +34,7 @@ from ingest.api.rpc.method import IncomingCall, perform
 from ingest.api.services import RPCS
 from ingest.debuginfo.uploads import Offer
 from ingest.inbox.types import Cause
-from ingest.models import AlertmanagerRecord, Membership
+from ingest.models import AlertmanagerRecord, Membership, TenantReceiver
 from ingest.profiles.elf import MAGIC
 from ingest.rules.groups import parse_group
 from ingest.saved_items import Setting
@@ -117,6 +117,7 @@ def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
         Membership.objects.create(user=ada, tenant=tenant, role=role.value)
     OrmPageSettings().put("theirs", Setting("x", "1", 1))
     save_groups("theirs", "x", [parse_group(RULE)], BY)
+    TenantReceiver.objects.create(tenant="theirs", name="x", url="http://chat.example")
     (tmp_path / "amtool").symlink_to(str(shutil.which("true")))  # accepts every configuration
     settings.INGEST = replace(settings.INGEST, alertmanager_program=str(tmp_path / "alertmanager"))
     with serving(ScriptedResponse(200)) as alertmanager:

@@ -14,7 +14,8 @@ SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MOST_BYTES = 73_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MOST_BYTES_ON_DEMAND = {
-    "phlare/alerts.js": 9_500,
+    "phlare/alerts.js": 13_000,
+    "phlare/tokens.js": 5_500,
     "phlare/graph.js": 17_500,
     "phlare/heatmap.js": 5_200,
     "phlare/function_view.js": 10_000,

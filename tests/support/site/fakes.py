@@ -204,6 +204,9 @@ class MemoryReceivers:
         )
         return [(ReceiverInfo("x", ReceiverKind.WEBHOOK, "http://chat.example", "0"), record)]
 
+    def states(self, receivers: Sequence[ReceiverInfo]) -> list[tuple[ReceiverInfo, ReceiverState]]:
+        return [(one, ReceiverState()) for one in receivers]
+
     def test(self, receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
         self.tests.append((tenant, by))
         return DeliveryResult(200, "ok")

@@ -18,8 +18,10 @@ from ingest.rules.notifier import (
     PendingNotifications,
     Receiver,
     ReceiverUnavailableError,
+    TenantNotifiers,
     is_known,
 )
+from ingest.rules.silences import Silence, matchers_of
 
 MINUTE_MS = 60_000
 ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
@@ -131,3 +133,35 @@ def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() ->
     notify(1)
     assert groups[1].saved.wait(TIMEOUT_SECONDS)
     assert hanging.received == ["f"]
+
+
+@pytest.mark.parametrize(
+    ("name", "minutes", "expected"),
+    [
+        pytest.param("Busy", (0, 1, 2), "", id="throughout"),
+        pytest.param("Busy", (0,), "fr", id="ends while the alert fires"),
+        pytest.param("Busy", (1, 2, 3), "fr", id="begins after the first message"),
+        pytest.param("Other", (0, 1, 2, 3), "fr", id="of another alert"),
+    ],
+)
+def test_a_silence_withholds_messages(name: str, minutes: tuple[int, ...], expected: str) -> None:
+    chat, store = Chat(), StateRecorder()
+    silence = Silence("id", matchers_of({"alertname": name}), 0, "", "")
+    for minute, alert in enumerate([FIRING, FIRING, RESOLVED, RESOLVED]):
+        before = store.states["rule"].alerts[0].told if store.states else {}
+        store.states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
+        receiver = Receiver("chat", None, chat.send, lambda _, minute=minute: [silence] * (minute in minutes))
+        PendingNotifications(ABOUT, store.states, minute * MINUTE_MS, store).tell(receiver)
+    assert "".join(chat.received) == expected
+    assert is_known(store.states, ["chat"])
+
+
+def test_the_thread_of_a_deleted_receiver_ends() -> None:
+    notifiers = TenantNotifiers()
+    staying, deleted = (Receiver(name, None, Chat().send) for name in ("staying", "deleted"))
+    first, _ = notifiers.of("ours", [staying, deleted])
+    [thread] = [one for one in threading.enumerate() if one.name == "tell-deleted"]
+    assert notifiers.of("theirs", []) == []
+    assert notifiers.of("ours", [staying]) == [first]
+    thread.join(TIMEOUT_SECONDS)
+    assert not thread.is_alive()

@@ -1,0 +1,69 @@
+"""Stores the webhooks that tenants' admins add. All functions raise UnavailableError if the database is unavailable."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from django.core.exceptions import ValidationError
+from django.db import transaction
+
+from ingest.access.types import AccessAction
+from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind
+from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.db.database import database
+from ingest.adapters.db.orm_audit import record_access
+from ingest.administration.types import Actor
+from ingest.models import TenantReceiver
+from ingest.querier.types import UnavailableError
+from ingest.text.urls import InvalidUrlError, parse_address
+
+#: Maximum number of receivers per tenant. Each has a thread in every worker.
+MAX_RECEIVERS: Final = 10
+#: A name is a segment of URLs.
+_NAME: Final = re.compile(r"[\w#@][\w#@ .-]{0,63}")
+#: The names that the receivers in the server's settings get.
+_RESERVED: Final = re.compile(rf"(own-)?({'|'.join(ReceiverKind)})(-\d+)?")
+
+
+def endpoints(tenant: str) -> list[ReceiverEndpoint]:
+    """Return the tenant's receivers, sorted by name."""
+    with database(UnavailableError):
+        return [_endpoint(row) for row in TenantReceiver.objects.filter(tenant=tenant)]
+
+
+def add(tenant: str, name: str, url: str, actor: Actor) -> None:
+    """Add a receiver. Raises ValidationError, whose message never contains the URL."""
+    if not _NAME.fullmatch(name):
+        raise ValidationError("A name has up to 64 letters, digits, spaces and _#@.- and does not begin with . or -")
+    if _RESERVED.fullmatch(name):
+        raise ValidationError(f"The name {name} is reserved for the server's own receivers. Choose another.")
+    try:
+        origin = parse_address(url).origin
+    except InvalidUrlError as error:
+        raise ValidationError(f"Invalid webhook: {error}.") from None
+    with database(UnavailableError), transaction.atomic():
+        _, is_new = TenantReceiver.objects.get_or_create(tenant=tenant, name=name, defaults={"url": url})
+        if not is_new:
+            raise ValidationError(f"A receiver named {name} exists. Delete it, or choose another name.")
+        if TenantReceiver.objects.filter(tenant=tenant).count() > MAX_RECEIVERS:
+            raise ValidationError(f"At most {MAX_RECEIVERS} receivers can be added. Delete one first.")
+        record_access(actor, AccessAction.CHANGE_RECEIVERS, tenant, f"added {name}: {origin}")
+
+
+def delete(tenant: str, name: str, actor: Actor) -> bool:
+    """Delete a receiver, and return whether it existed."""
+    if not _NAME.fullmatch(name):
+        return False  # PostgreSQL rejects some strings, such as those with NUL
+    with database(UnavailableError), transaction.atomic():
+        deleted, _ = TenantReceiver.objects.filter(tenant=tenant, name=name).delete()
+        if deleted:
+            record_access(actor, AccessAction.CHANGE_RECEIVERS, tenant, f"deleted {name}")
+    return bool(deleted)
+
+
+def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
+    address, digest = parse_address(row.url), f"added:{row.tenant}:{row.id}"
+    return ReceiverEndpoint(
+        ReceiverInfo(row.name, ReceiverKind.WEBHOOK, address.origin, digest, is_added=True), address
+    )

@@ -1,0 +1,75 @@
+"""Receivers and silences that a tenant's admin manages through the API."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS
+from ingest.models import AuditEntry, SilenceRecord
+from tests.django.access.conftest import Site
+from tests.django.access.test_rule_permissions import GROUP, evaluate
+from tests.support.site.routes import RULES, Persona
+
+URL = "https://user:s3cret@chat.example/hooks/s3cret"
+
+
+def post(site: Site, what: str, **body: object) -> Any:
+    return site.call(Persona.ADMIN, "POST", f"/api/v1/{what}", json.dumps(body))
+
+
+def test_a_receiver_is_visible_only_in_its_tenant_and_without_its_secrets(site: Site, settings: Any) -> None:
+    def added(persona: Persona, tenant: str) -> list[tuple[str, str]]:
+        listed = site.call(persona, "GET", "/api/v1/receivers", tenant=tenant).json()["receivers"]
+        return [(one["name"], one["address"]) for one in listed if one["is_added"]]
+
+    assert post(site, "receivers", name="#ops", url=URL).status_code == 204
+    assert added(Persona.MEMBER, "ours") == [("#ops", "https://chat.example")]
+    assert AuditEntry.objects.get(action="change-receivers").detail == "added #ops: https://chat.example"
+    assert added(Persona.STRANGER, "theirs") == []
+    for method, path in (("POST", "%23ops/test"), ("DELETE", "%23ops")):
+        assert site.call(Persona.STRANGER, method, f"/api/v1/receivers/{path}", tenant="theirs").status_code == 404
+    settings.INGEST = replace(settings.INGEST, added_receivers_enabled=False)
+    assert added(Persona.MEMBER, "ours") == []
+    assert post(site, "receivers", name="other", url=URL).status_code == 403
+
+
+def test_invalid_requests_are_rejected_with_the_cause(site: Site) -> None:
+    for number in range(MAX_RECEIVERS):
+        assert post(site, "receivers", name=str(number), url=URL).status_code == 204
+    for response, cause in (
+        (post(site, "receivers", name="one more", url=URL), "At most 10"),
+        (post(site, "receivers", name="0", url=URL), "exists"),
+        (post(site, "receivers", name="alertmanager-2", url=URL), "reserved"),
+        (post(site, "receivers", name="a/b", url=URL), "letters"),
+        (post(site, "receivers", name="a", url=URL.replace("https", "ftp")), "http://"),
+        (post(site, "silences", labels={}, duration="1h"), "labels"),
+        (post(site, "silences", labels={"a": []}, duration="1h"), "labels"),
+        (post(site, "silences", labels={"a": "b"}, duration="400d"), "366 days"),
+        (site.call(Persona.ADMIN, "POST", "/api/v1/silences", "[]"), "Expected `object`"),
+        (site.call(Persona.ADMIN, "POST", "/api/v1/receivers", "{}", "text/plain"), "Content-Type"),
+    ):
+        assert response.status_code == 400
+        assert cause in response.json()["message"]
+        assert b"s3cret" not in response.content
+
+
+@pytest.mark.parametrize("is_expired_early", [False, True])
+def test_a_silence_needs_no_alertmanager(site: Site, is_expired_early: bool) -> None:
+    def status() -> str:
+        return str(site.call(Persona.MEMBER, "GET", "/api/v1/alerts/groups").json()["groups"][0]["alerts"][0]["status"])
+
+    site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
+    evaluate()
+    silence = post(site, "silences", labels={"service_name": 'a"b'}, duration="2h").json()
+    path = f"/api/v1/silences/{silence['id']}"
+    assert site.call(Persona.STRANGER, "DELETE", path, tenant="theirs").status_code == 404
+    assert (status(), silence["created_by"]) == ("silenced", "admin")
+    if is_expired_early:
+        assert site.call(Persona.ADMIN, "DELETE", path).status_code == 204
+    else:
+        SilenceRecord.objects.update(until_ms=silence["until_ms"] - 7_200_000)
+    assert status() == "firing"
