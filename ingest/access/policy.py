@@ -35,9 +35,12 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
     )
 
 
-def rejection_for(principal: Principal, tenants: tuple[str, ...], scope: Scope) -> Rejection | None:
+def rejection_for(
+    principal: Principal, tenants: tuple[str, ...], scope: Scope, is_multitenant: bool = True
+) -> Rejection | None:
     """Return a Rejection unless the principal has `scope` in every one of `tenants`."""
     for tenant in tenants:
         if not principal.may(tenant, scope):
-            return Rejection(Reason.FORBIDDEN, f"{principal.name} may not {_TO_DO[scope]} tenant {tenant}.")
+            target = f"tenant {tenant}" if is_multitenant else "this server"
+            return Rejection(Reason.FORBIDDEN, f"{principal.name} may not {_TO_DO[scope]} {target}.")
     return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from django.conf import settings
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.db.models import DateTimeField, Model
 from django.http import HttpRequest
@@ -14,6 +15,7 @@ from unfold.admin import ModelAdmin
 from ingest.adapters.login_backend import source_address
 from ingest.admin_pages.time_fields import SplitTimestampField
 from ingest.administration.types import Actor
+from ingest.profiles.tenant import DEFAULT_TENANT
 
 #: Rows listed on a confirmation page; the others are only counted.
 MAX_NAMED = 20
@@ -45,6 +47,11 @@ class EditableAdmin(ModelAdmin):
     effect_note = ""  #: describes when saved changes take effect
     list_before_template = "ingest/admin/effect_note_in_list.html"
     change_form_before_template = "ingest/admin/effect_note_in_form.html"
+
+    def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
+        """Fill in the tenant if there is only one."""
+        only = {} if settings.INGEST.multitenancy_enabled else {"tenant": DEFAULT_TENANT}
+        return {**only, **super().get_changeform_initial_data(request)}
 
 
 def actor_of(request: HttpRequest) -> Actor:

@@ -40,8 +40,8 @@ _ADVICE_BY_REASON = {
     ),
     "ingester_unavailable": "Too few ingesters accept writes: see /ring.",
     "redis_full": "Redis is nearly full, because an ingester is unavailable or too slow; see `phlareweb queues`.",
-    "rate_limited": "The tenant exceeds its ingestion rate limit. Wait, or raise the limit; see `phlare limits`.",
-    "series_limit": "The tenant has too many series: look for a label with many values; see `phlare limits`.",
+    "rate_limited": "The ingestion rate limit is exceeded. Wait, or raise the limit; see `phlare limits`.",
+    "series_limit": "There are too many series: look for a label with many values; see `phlare limits`.",
     "not_in_ingestion_window": "The clocks of this machine and the server differ: synchronise them.",
 }
 

@@ -60,7 +60,7 @@ _NO_TIME_OF_SAMPLES: Final = Rejection(
 )
 _TOO_OLD: Final = Rejection(
     Reason.OUT_OF_ORDER,
-    "Some samples are more than out_of_order_window behind the tenant's newest sample; the other samples are stored.",
+    "Some samples are more than out_of_order_window behind the newest stored sample; the other samples are stored.",
 )
 _LATE_DELTA: Final = Rejection(
     Reason.OUT_OF_ORDER,

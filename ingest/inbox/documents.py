@@ -75,7 +75,7 @@ WORDS: dict[str, str] = {
     "damaged_texts": "Text that is not UTF-8 was stored with a replacement character for each invalid sequence.",
     "samples_with_unknown_location": "Samples that refer to missing locations were dropped.",
     "zero_samples": "Samples without a value were dropped.",
-    Reason.DROPPED_BY_RELABEL_RULES: "A relabelling rule of the tenant dropped the profile, or some of its label sets.",
+    Reason.DROPPED_BY_RELABEL_RULES: "A relabelling rule dropped the profile, or some of its label sets.",
     Reason.EMPTY_PROFILE: "After invalid and dropped samples were removed, nothing remained to be stored.",
 }
 

@@ -72,9 +72,7 @@ class ApiToken(models.Model):
         if not (self.can_push or self.can_query or self.can_admin):
             raise ValidationError("Select at least one scope: push, query or admin.")
         if self._state.adding and ApiToken.objects.filter(tenant=self.tenant, revoked_at=None).count() >= MAX_TOKENS:
-            raise ValidationError(
-                f"The tenant has reached the limit of {MAX_TOKENS} active tokens. Revoke unused tokens first."
-            )
+            raise ValidationError(f"The limit of {MAX_TOKENS} active tokens is reached. Revoke unused tokens first.")
 
 
 class Membership(models.Model):

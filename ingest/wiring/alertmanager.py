@@ -44,7 +44,7 @@ def address_of(tenant: str) -> str | None:
     """
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:
-        raise UnavailableError(f"The tenant's Alertmanager is not running. {_IS_IT_RUN}")
+        raise UnavailableError(f"The Alertmanager is not running. {_IS_IT_RUN}")
     return None if state is None else state.address
 
 

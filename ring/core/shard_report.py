@@ -39,7 +39,7 @@ def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> Shard
 
 def _reasons(snapshot: Snapshot, configured_size: int, size: int, members: int) -> list[str]:
     if size <= 0:
-        return ["The shard size is 0: the tenant's series are spread over the whole ring."]
+        return ["The shard size is 0: the series are spread over the whole ring."]
     reasons = []
     if configured_size < size:
         reasons.append(

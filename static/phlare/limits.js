@@ -41,7 +41,7 @@ function showLimits({ tenant, limits: all }, rejections) {
   const used = limits.filter((row) => shareOf(row) !== null);
   const full = limits.filter((row) => row.rejected || shareOf(row) >= 1).length;
   showFigures([
-    ['Tenant', tenant],
+    ...($('tenant') ? [['Tenant', tenant]] : []),
     ...used.map((row) => [titleOf(row.name), amount(row.used, row.unit), ` of ${amount(row.in_force, row.unit)}`, level(shareOf(row))]),
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
     ['Limits reached', `${full}`, ' in 24 h', full ? 'level-full' : ''],

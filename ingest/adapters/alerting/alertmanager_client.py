@@ -119,6 +119,6 @@ def request(
             response = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
     except urllib3.exceptions.HTTPError as error:
         raise UnavailableError(
-            'The tenant\'s Alertmanager does not respond. Check that "phlareweb alertmanagers" is running.'
+            'The Alertmanager does not respond. Check that "phlareweb alertmanagers" is running.'
         ) from error
     return AlertmanagerResponse(response.status, response.headers.get("Content-Type", "text/plain"), response.data)

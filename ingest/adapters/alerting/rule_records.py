@@ -65,7 +65,7 @@ def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Act
         if is_all:
             rows.filter(namespace=namespace).exclude(name__in=names).update(definition="", due_ms=0)
         if rows.exclude(definition="").count() > MAX_GROUPS:
-            raise ValidationError(f"A tenant can have at most {MAX_GROUPS} rule groups.")
+            raise ValidationError(f"At most {MAX_GROUPS} rule groups are allowed.")
         record_access(actor, AccessAction.CHANGE_RULES, tenant, f"{namespace}: {', '.join(names) or 'no groups'}")
 
 

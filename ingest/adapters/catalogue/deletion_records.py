@@ -58,7 +58,7 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
     if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # allow for clock skew
         raise ValidationError("The end of the range must be after its start, and not in the future.")
     if ProfileDeletion.objects.filter(tenant=tenant).count() >= MAX_DELETIONS:
-        raise ValidationError(f"The tenant has reached the limit of {MAX_DELETIONS} deletions.")
+        raise ValidationError(f"The limit of {MAX_DELETIONS} deletions is reached.")
     selector = selector_text(matchers)
     read_back = parse_selector(selector)  # adding the profile type may exceed the matcher limit
     if isinstance(read_back, Rejection) or len(selector) > MAX_SELECTOR_CHARS:

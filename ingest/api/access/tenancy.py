@@ -34,7 +34,7 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
         if tenants.reason is Reason.FORBIDDEN:
             audit_denial(request, tenants, principal.name)
         return tenants
-    rejection = rejection_for(principal, tenants, scope)
+    rejection = rejection_for(principal, tenants, scope, settings.INGEST.multitenancy_enabled)
     if rejection is None:
         return tenants
     audit_denial(request, rejection, principal.name, "|".join(tenants))

@@ -45,7 +45,7 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
     name = _OTHER.sub("_", request.name)[:MAX_UPLOAD_NAME_CHARS] or "profile"
     entry = pages.get_adhoc_profiles().add(tenant, name, content)
     if entry is None:
-        raise invalid("The file exceeds the total size allowed for a tenant's uploads.")
+        raise invalid("The file exceeds the total size allowed for uploads.")
     return _found(entry, profiles, "", nodes)
 
 

@@ -77,7 +77,7 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
             f"The setting {sent.name[:80]} was changed more recently than the value in this request.",
         )
     if stored is SaveResult.FULL:
-        raise invalid(f"The tenant already has the maximum of {MAX_SETTINGS} settings.")
+        raise invalid(f"There is already the maximum of {MAX_SETTINGS} settings.")
     response = settings_pb2.SetSettingsResponse()
     response.setting.name, response.setting.value = setting.name, setting.value
     response.setting.modifiedAt = setting.modified_at_ms

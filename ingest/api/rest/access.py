@@ -140,7 +140,7 @@ class TokenView(TenantAdminView):
         tenant, prefix = self.tenant(), token_name(prefix)
         token = find_token_by_prefix(prefix)
         if token is None or token.tenant != tenant:
-            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"Tenant {tenant} has no token {prefix}."))
+            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no token {prefix}."))
         revoke_token(token, self.actor)
         return json_response(token_document(token))
 

@@ -198,7 +198,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "ingestion_relabeling_default_rules_position",
         _RULES,
-        "Position of the default relabelling rules relative to the tenant's rules: first, last or disabled. "
+        "Position of the default relabelling rules relative to the custom rules: first, last or disabled. "
         "The default rules rename profiles from Go's delta profiler to the standard names, such as memory.",
         check=lambda text: _error_message(parse_position(text)),
         choices=tuple(position.value for position in DefaultRulesPosition),
@@ -214,13 +214,13 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "out_of_order_window_ns",
         _TIMES,
-        "How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. 0 rejects all "
+        "How far an out-of-order profile may lag behind the newest profile on an ingester. 0 rejects all "
         "out-of-order profiles.",
     ),
     LimitInfo(
         "ingestion_tenant_shard_size",
         _SHARDING,
-        "Number of ingesters that store the profiles of this tenant, across all zones. 0 uses all "
+        "Number of ingesters that store the profiles, across all zones. 0 uses all "
         "ingesters. A change applies to writes after 30 s; queries also read from the previous ingesters.",
         short_option="shard-size",
     ),
