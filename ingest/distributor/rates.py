@@ -177,7 +177,7 @@ def _larger_than_burst(size_bytes: int, limits: Limits) -> Rejection:
 
 def _used_up(size_bytes: int, retry_after_seconds: int, limits: Limits) -> RateRejection:
     message = (
-        "Rate limit exceeded: agents send more than "
+        "Rate limit exceeded: clients send more than "
         f"{format_bytes(limits.ingestion_rate_bytes_per_second)} per second with bursts of "
         f"{format_bytes(limits.ingestion_burst_bytes)} (ingestion_rate_bytes_per_second, "
         f"ingestion_burst_bytes). This request has {size_bytes} bytes of labels and uncompressed profiles. "

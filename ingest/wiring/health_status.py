@@ -115,7 +115,7 @@ def _collect_facts() -> HealthFacts:
     found, tenants = once("fact_finder", build).facts(_now_ms()), get_tenant_settings()
     unprepared = access_problems()
     if tenants.write_size(DEFAULT_TENANT) is None:
-        unprepared.append("The limits have not been loaded yet: the database is unavailable.")
+        unprepared.append("The settings have not been loaded yet: the database is unavailable.")
     return replace(
         with_queue_redises(found, processes.get_queue_redises(), settings.INGEST.max_queue_messages),
         is_redis_full=processes.redis_rejection()() is not None,

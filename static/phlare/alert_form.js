@@ -29,8 +29,8 @@ function offer(select, pairs, chosen = [select.value, select.selectedOptions[0].
 }
 
 async function loadChoices(signal) {
-  const { values } = await getJson('/api/v1/labels/service_name/values', { parameters: RECENT, signal });
-  offer($('alert-service'), values.map((name) => [name, name]));
+  const { names } = await getJson('/api/v1/labels/service_name/values', { parameters: RECENT, signal });
+  offer($('alert-service'), names.map((name) => [name, name]));
   if (!$('alert-service').value || !measure().isOfCalls) return;
   const query = formatSelector([{ name: 'service_name', op: '=', value: $('alert-service').value }, { name: '__name__', op: '=', value: 'call_durations' }]);
   const { series } = await getJson('/api/v1/series', { parameters: { ...RECENT, query, labels: HANDLER_LABELS.join() }, signal });

@@ -33,7 +33,7 @@ const amount = (value, unit) => (typeof value === 'number' ? quantity(value, uni
 /** The used fraction of a limit; null if there is no limit or the usage is unknown. */
 const shareOf = ({ used, in_force: most }) => (used !== null && typeof most === 'number' && most > 0 ? used / most : null);
 const level = (share) => (share >= 1 ? 'level-full' : share >= 0.8 ? 'level-high' : 'level-fine');
-const titleOf = (name) => capitalised(name.replaceAll('_', ' '));
+const titleOf = (name) => capitalised(name.replace(/(_per)?_tenant/, '').replaceAll('_', ' '));
 
 /** A limit counts as reached if it is used up, or if it caused `rejections`, which are hourly counts by limit name. */
 function showLimits({ tenant, limits: all }, rejections) {

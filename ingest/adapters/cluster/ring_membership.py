@@ -36,7 +36,7 @@ class PlacedKey:
     target: ReplicaSet | NoReplicaSet
 
 
-_SETTINGS_UNKNOWN = NoReplicaSet("Tenant settings have not been loaded yet: the database is unavailable.")
+_SETTINGS_UNKNOWN = NoReplicaSet("The settings have not been loaded yet: the database is unavailable.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -238,7 +238,7 @@ def profiles_rejected(scene: Scene, alert: Watched) -> None:
     for limit, value in low.items():
         scene.cluster.manage("tenant", "set", "anonymous", limit, value)
     alert.fires()
-    assert "sends more than 100 per second" in alert.type(team_a="anonymous")
+    assert "send more than 100 per second" in alert.type(team_a="anonymous")
     alert.ends()
 
 
