@@ -20,7 +20,7 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.gauges import LOOK_BACK_NS
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
@@ -33,6 +33,7 @@ from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 VALUE: Final = "profile_value"
+_SERVICE_VALUE: Final = "profile_service_value"
 #: Metric name -> function that computes its value from a history point and the divisor ``units``.
 _OF_FUNCTIONS: Final[Mapping[str, Callable[[HistoryPoint, float], float]]] = {
     "profile_function_self": lambda point, units: point.self_value / units,
@@ -44,6 +45,7 @@ METRICS: Final[Mapping[str, str]] = {
         "The value of a profile type per second; for CPU time, this is the number of cores. For a gauge, "
         "such as memory in use, this is the gauge's value."
     ),
+    _SERVICE_VALUE: "The sum of profile_value per service, which is much cheaper to compute for a large fleet.",
     "profile_function_self": "Like profile_value, but for one function excluding its callees.",
     "profile_function_total": "Like profile_value, but for one function including its callees.",
     "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
@@ -95,8 +97,8 @@ class ProfileMetrics:
         """
         found: set[Labels] = set()
         for matchers in alternatives:
-            is_of_calls = any(_matches(matchers, METRIC_NAME_LABEL, name) for name in CALL_METRICS)
-            if _functions(matchers) or (is_of_calls and not _matches(matchers, METRIC_NAME_LABEL, VALUE)):
+            names = _metric_names(matchers)
+            if _functions(matchers) or (VALUE not in names and names - _OF_FUNCTIONS.keys()):
                 found.update(labels for labels, _, _ in self._matching(matchers, start_ms, end_ms))
                 continue
             if not _matches(matchers, METRIC_NAME_LABEL, VALUE):
@@ -107,24 +109,22 @@ class ProfileMetrics:
         return sorted(found)
 
     def _matching(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[Labels, I64, F64]]:
-        names = [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_of_profiles(matchers)]
-        functions = _functions(matchers)
+        names, functions = _metric_names(matchers), _functions(matchers)
         if not names or start_ms >= end_ms:
             return
-        if CALL_METRICS.keys() & names and not functions:
-            if _matches(matchers, TYPE, ""):
-                yield from self._calls(names, matchers, start_ms, end_ms)
-            if VALUE not in names:
-                return
-        if not functions and VALUE not in names:
+        if not functions and not names - _OF_FUNCTIONS.keys():
             raise QueryError(f'{names[0]} requires a function, as in {names[0]}{{function="main"}}')
+        if not functions and CALL_METRICS.keys() & names and _matches(matchers, TYPE, ""):
+            yield from self._calls(names, matchers, start_ms, end_ms)
+        if not names - CALL_METRICS.keys():
+            return
         for one in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
             if not _matches(matchers, TYPE, one.id):
                 continue
-            if VALUE in names and not functions:
-                yield from self._values(one, matchers, start_ms, end_ms)
-            elif functions:
+            if functions:
                 yield from self._functions(one, functions[0], names, matchers, start_ms, end_ms)
+            elif names[0] in (VALUE, _SERVICE_VALUE):  # never both, which would count everything twice
+                yield from self._values(names[0], one, matchers, start_ms, end_ms)
 
     def _calls(
         self, names: Sequence[str], matchers: Sequence[Matcher], start_ms: int, end_ms: int
@@ -137,20 +137,24 @@ class ProfileMetrics:
             yield labels, *_with_stale_markers(*samples, min(metrics.step_ms, _LOOKBACK_MS))
 
     def _values(
-        self, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
+        self, metric: str, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
         step_ms = next((step for longest, step in _STEPS_MS if end_ms - start_ms <= longest), MS_PER_HOUR)
         first_ms, last_ms = (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
         if first_ms > last_ms:
             return
         selection = Selection(self._tenants, _stored(matchers), one, first_ms, last_ms, over_duration=True)
-        named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
-        names = [name for name in whole(self._querier.label_names(named)) if not name.startswith("__")]
+        if metric == VALUE:
+            named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
+            labels = whole(self._querier.label_names(named))
+        else:
+            labels = tuple(sorted({LABEL_SERVICE_NAME, *(matcher.name for matcher in selection.matchers)}))
+        names = [name for name in labels if not name.startswith("__")]
         lines = whole(self._querier.select_series(selection, step_ms, tuple(names), None, average=False))
         for line in lines:
             values = np.array(line.values) / _units(one, step_ms)
             samples = _samples(np.array(line.timestamps_ms, np.int64), values, step_ms)
-            yield _public(line.labels, one.id), *_with_stale_markers(*samples, min(step_ms, _LOOKBACK_MS))
+            yield _public(line.labels, one.id, metric), *_with_stale_markers(*samples, min(step_ms, _LOOKBACK_MS))
 
     def _functions(
         self,
@@ -211,6 +215,11 @@ def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequenc
     return _with_stale_markers(times_ms[order], samples[order], _LOOKBACK_MS)
 
 
+def _metric_names(matchers: Sequence[Matcher]) -> list[str]:
+    """Return the profile metrics that the matchers name, in the order of ``METRICS``."""
+    return [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_of_profiles(matchers)]
+
+
 def _functions(matchers: Iterable[Matcher]) -> list[str]:
     """Return the function names in the equality matchers."""
     return [one.value for one in matchers if (one.name, one.op) == (FUNCTION, "=")]
@@ -226,9 +235,9 @@ def _stored(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
     return tuple(one for one in renamed if one.name != METRIC_NAME_LABEL)
 
 
-def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
+def _public(labels: Iterable[tuple[str, str]], type_id: str, metric: str = VALUE) -> Labels:
     visible = {name: value for name, value in labels if value and not name.startswith("__")}
-    return tuple(sorted({**visible, TYPE: type_id, METRIC_NAME_LABEL: VALUE}.items()))
+    return tuple(sorted({**visible, TYPE: type_id, METRIC_NAME_LABEL: metric}.items()))
 
 
 def _units(one: ProfileType, step_ms: int) -> float:

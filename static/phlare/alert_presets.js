@@ -8,7 +8,7 @@ export const HANDLER_LABELS = ['method', 'route', 'task', 'variant'];
 const equal = (labels) => Object.entries(labels).filter(([, value]) => value).map(([name, value]) => ({ name, op: '=', value }));
 /** A service's total of the first profile type that it sends. */
 const total = (...types) => (scope) => `(${types.map((value) => (
-  `sum by (service_name) (profile_value${formatSelector([...equal(scope), { name: 'profile_type', op: '=~', value }])})`)).join(' or ')})`;
+  `sum by (service_name) (profile_service_value${formatSelector([...equal(scope), { name: 'profile_type', op: '=~', value }])})`)).join(' or ')})`;
 // Names reach the message as label values, so they are neither parsed as a template nor as chat markup.
 const SERVICE = '{{ $labels.service_name }}';
 const HANDLER = SERVICE + HANDLER_LABELS.map((name) => `{{ with $labels.${name} }} {{ . }}{{ end }}`).join('');

@@ -153,3 +153,10 @@ def test_labels_of_matching_series_are_listed(sources: MemorySources) -> None:
     found = metrics.label_sets([[]], END_MS - MS_PER_HOUR, END_MS)
     assert {dict(one).get("pod") for one in found} == {"a", "b", None}
     assert {dict(one)["__name__"] for one in found} == {"profile_value"}
+
+
+@pytest.mark.parametrize(("kind", "total"), [(CPU_ID, 1.0), ("memory:.*", 400.0)])
+def test_a_service_value_is_the_sum_of_its_processes(sources: MemorySources, kind: str, total: float) -> None:
+    [(labels, values)] = evaluate_query(sources, f'profile_service_value{{profile_type=~"{kind}"}}').items()
+    assert ([name for name, _ in labels], values) == (["__name__", "profile_type", "service_name"], [total])
+    assert evaluate_query(sources, f'sum({{__name__=~"profile_.*", profile_type=~"{kind}"}})') == {(): [total]}
