@@ -52,8 +52,8 @@ _COUNTS = (
     (r"contentions?", "block", "contentions"),
     (r"calls|call count|faults|misses|switches", "events", "events"),
 )
-#: A name that is not a path, a URL or a command line with one.
-_PHRASE = re.compile(r"[\w ()-]{1,100}")
+#: A path or URL in a name, and any command line arguments after it. These say nothing about what is counted.
+_FROM_PATH = re.compile(r"\S*[./].*")
 _OF_TIME = re.compile(r"\b(?:cpu|wall|time)\b|^samples?$", re.IGNORECASE)
 _AMBIGUOUS_NOTE = (
     "A profile of this file has no unit, and its values were stored as time samples. If they count something else, "
@@ -212,9 +212,9 @@ def _is_time(profile: _Profile) -> bool:
 
 def _count(profile: _Profile) -> ValueKind | None:
     """Return what a profile without a unit counts according to its name, unless that is time or unknown."""
-    if profile.unit != "none" or not _PHRASE.fullmatch(profile.name) or _is_time(profile):
+    if profile.unit != "none" or _is_time(profile):
         return None
-    words = re.sub("[_-]", " ", profile.name.lower())
+    words = re.sub("[_-]", " ", _FROM_PATH.sub("", profile.name[:100].lower()))
     for pattern, metric_name, counted in _COUNTS:
         if re.search(rf"\b(?:{pattern})\b", words):
             if metric_name == "memory" and re.search(r"\b(?:bytes|space|size)\b", words):

@@ -251,6 +251,7 @@ def test_profiles_that_may_measure_different_things_get_a_note(names: tuple[str,
     ("name", "sample_type", "is_ambiguous"),
     [
         ("Allocations", "alloc_objects", False),
+        ("Memory allocation profile for 7:0:7 in app.py", "alloc_objects", False),
         ("allocated_bytes", "alloc_space", False),
         ("Live objects", "inuse_objects", False),
         ("page-faults", "events", False),
