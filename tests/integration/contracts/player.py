@@ -1,0 +1,107 @@
+"""Runs the steps of a transcript against an installation: the current code, or a checkout of a release."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tarfile
+import urllib.error
+import urllib.request
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from tests.integration.contracts.transcript import Step
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
+
+HERE = Path(__file__).parent
+RELEASES = HERE / "releases"
+CURRENT_PROGRAMS = Path(sys.executable).parent
+#: The stored data is as old as its release, and is compacted only on request.
+SERVER_SETTINGS = {**OF_ANY_TIME, "PHLARE_COMPACTION_ENABLED": "0", "PHLARE_ROLLUP_RETENTION_SECONDS": "3650d"}
+_PATIENCE_SECONDS = 240
+
+
+def read_surface(programs: Path, root: Path, data_dir: Path) -> str:
+    """Return the public interface of the checkout in ``root``, as JSON."""
+    settings = {"DJANGO_SETTINGS_MODULE": "phlareweb.settings", "PHLARE_DATA_DIR": str(data_dir)}
+    environment = {**clean_environment(), **settings, "PYTHONPATH": str(root)}
+    return subprocess.check_output([programs / "python", "-P", HERE / "surface.py"], env=environment, text=True)
+
+
+def unpack_data(release: Path, folder: Path) -> Path:
+    """Extract the data directory of a release into ``folder``, and return its path."""
+    with tarfile.open(release / "data.tar.xz") as archive:
+        # Debian 12's Python has no extraction filters yet.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(folder)
+    return folder / "data"
+
+
+@dataclass
+class Player:
+    """A user of a running cluster."""
+
+    cluster: Cluster
+    programs: Path  #: the ``bin`` folder of the installation
+
+    @property
+    def url(self) -> str:
+        return f"http://127.0.0.1:{self.cluster.port}"
+
+    @property
+    def folder(self) -> Path:
+        """The working directory of commands. Default service names depend on its name."""
+        return self.cluster.data_dir.with_name("checkout")
+
+    def write(self, files: Mapping[str, str]) -> None:
+        self.folder.mkdir(exist_ok=True)
+        for name, text in files.items():
+            (self.folder / name).write_text(text)
+
+    def play(self, step: Step) -> dict[str, Any]:
+        """Run a step and return its result."""
+        return step.result_of(*(self._request(step) if step.path else self._run(step)))
+
+    def require(self, step: Step) -> None:
+        """Run a step that must succeed."""
+        result = self.play(step)
+        assert result["code"] in (0, 200, 202, 204), (step.name, result)
+
+    def breaks(self, step: Step) -> list[str]:
+        """Run a step and return the differences from its recorded result."""
+        if step.is_polled:
+            with suppress(AssertionError):
+                wait_for(lambda: not step.breaks(self.play(step)), 30, step.name)
+        return step.breaks(self.play(step))
+
+    def _request(self, step: Step) -> tuple[int, bytes]:
+        """Send a request. Redirects are followed, because a page may move."""
+        request = urllib.request.Request(self.url + step.path, step.body, {"Content-Type": step.content_type})
+        try:
+            response = _OPENER.open(request, timeout=_PATIENCE_SECONDS)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return response.status, response.read()
+
+    def _run(self, step: Step) -> tuple[int, bytes]:
+        inherited = clean_environment()
+        environment = {
+            **inherited,
+            **self.cluster.environment,
+            "PATH": f"{self.programs}:{inherited['PATH']}",
+            "PHLARE_LOG_LEVEL": "warning",
+            "PHLARE_URL": self.url,
+            "PHLARE_DATA_DIR": str(self.cluster.data_dir),
+            **{name: value.replace("$URL", self.url) for name, value in step.variables.items()},
+        }
+        done = subprocess.run(
+            step.command, cwd=self.folder, env=environment, input=b"", stdout=subprocess.PIPE, timeout=_PATIENCE_SECONDS
+        )
+        return done.returncode, done.stdout
+
+
+_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))

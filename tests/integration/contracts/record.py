@@ -1,0 +1,101 @@
+"""Records the contract of a release: ``make contract CHECKOUT=folder``.
+
+The folder is a checkout of the release with its own ``.venv``. Its cluster is filled, killed and archived. A second
+cluster then opens the archive, as the tests do, and its results become the transcript.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+import tomllib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from tests.integration.contracts import scenario
+from tests.integration.contracts.player import RELEASES, SERVER_SETTINGS, Player, read_surface, unpack_data
+from tests.integration.contracts.steps import CPU, request
+from tests.integration.contracts.stored_data import Timetable, capture_uploads, fill
+from tests.integration.contracts.transcript import Step, Transcript
+from tests.support.cluster.cluster import Cluster, clean_environment, wait_for
+
+#: The parts of a data directory that a server does not create again.
+_STORED = ("bucket", "ingesters", "ring", "phlareweb.sqlite3", "phlareweb.sqlite3-wal")
+_USAGE_ERROR = 2
+
+
+@dataclass(kw_only=True)
+class ReleasedCluster(Cluster):
+    """A cluster of another installation, which shares neither code nor tables with this one."""
+
+    programs: Path
+
+    @contextmanager
+    def running(self) -> Iterator[Player]:
+        self.data_dir.mkdir(parents=True, exist_ok=True)
+        options = [f"--port={self.port}", "--grpc-port=0", f"--data-dir={self.data_dir}", "--web-workers=1"]
+        with (self.data_dir / "up.log").open("ab") as log:
+            environment = {**clean_environment(), **self.environment}
+            self._supervisor = subprocess.Popen(
+                [self.programs / "phlareweb", "up", *options], env=environment, stdout=log, stderr=log
+            )
+        try:
+            self.wait_until_whole(3, 900)
+            self.wait_until_ready()
+            player = Player(self, self.programs)
+            player.write(scenario.FILES)
+            yield player
+        finally:
+            self.kill_everything()
+
+
+def record(checkout: Path, folder: Path) -> None:
+    programs = checkout / ".venv" / "bin"
+    release = RELEASES / tomllib.loads((checkout / "pyproject.toml").read_text())["project"]["version"]
+    release.mkdir(parents=True, exist_ok=True)
+    (release / "surface.json").write_text(read_surface(programs, checkout, folder / "empty"))
+    times = Timetable.until(int(time.time()))
+
+    data_dir = folder / "filled" / "data"
+    with ReleasedCluster(data_dir, environment=SERVER_SETTINGS, programs=programs).running() as player:
+        repeated = fill(player, times)
+        uploads = capture_uploads(player, "old-agent", 1)
+    with tarfile.open(release / "data.tar.xz", "w:xz", preset=9) as archive:
+        for name in _STORED:
+            if (data_dir / name).exists():
+                archive.add(data_dir / name, f"data/{name}")
+
+    data_dir = unpack_data(release, folder)
+    with ReleasedCluster(data_dir, environment=SERVER_SETTINGS, programs=programs).running() as player:
+        listing = request("/api/v1/labels/__profile_type__/values", {"from": times.daily_block, "until": times.end})
+        profile_types = player.play(listing)["output"]["names"]
+        assert CPU in profile_types
+        reads = list(_recorded(player, scenario.reads(times, profile_types)))
+        session = list(_recorded(player, [*repeated, *scenario.session(times, uploads, profile_types)]))
+    Transcript(scenario.FILES, reads, session).save(release / "transcript.json.xz")
+    print(f"recorded {len(reads) + len(session)} steps in {release}")
+
+
+def _recorded(player: Player, steps: Iterable[Step]) -> Iterator[Step]:
+    """Yield the steps with their results, without those that the release does not support."""
+    for step in steps:
+        if step.is_polled and not step.mentions:
+            wait_for(lambda step=step: bool(player.play(step)["output"]["names"]), 60, step.name)
+        result = player.play(step)
+        assert result["code"] not in (500, 503), (step.name, result)
+        if step.is_error or (result["code"] < 400 and result["code"] != _USAGE_ERROR):
+            yield replace(step, result=result)
+        else:
+            print(f"left out, code {result['code']}: {step.name:.150}")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        record(Path(sys.argv[1]).absolute(), Path(temporary))
