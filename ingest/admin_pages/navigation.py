@@ -51,6 +51,7 @@ _SYMBOLS = {
     "ring": "donut_large",
     "inbox": "inbox",
     "start": "rocket_launch",
+    "tokens": "key",
     "status": "monitor_heart",
     "limits": "speed",
     "docs": "api",

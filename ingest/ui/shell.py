@@ -22,6 +22,7 @@ NAVIGATION = (
     ("ring", "Ring", "ring"),
     ("inbox", "Inbox", "inbox"),
     ("start", "Get started", "start"),
+    ("tokens", "Tokens", "tokens-page"),
     ("status", "Status", "status"),
     ("limits", "Limits", "limits-page"),
     ("docs", "API", "api-docs"),
@@ -36,7 +37,7 @@ MAIN_PAGES = {
 }
 #: The groups of the Settings menu.
 MENU_GROUPS = (
-    ("Sending profiles", ("start", "inbox", "limits", "docs")),
+    ("Sending profiles", ("start", "tokens", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )
 #: Pages that only staff users see while access control is on.

@@ -175,5 +175,17 @@ def test_no_page_mentions_tenants(page: Page) -> None:
 
     assert mentions("/accounts/login/") == []
     sign_in(page, "root", "/")
-    pages = ("", "explore", "alerts", "tokens", "start", "inbox", "limits", "status", "ring?shard=anonymous", "report")
+    pages = (
+        "",
+        "service?service=library",
+        "explore",
+        "alerts",
+        "tokens",
+        "start",
+        "inbox",
+        "limits",
+        "status",
+        "ring?shard=anonymous",
+        "report",
+    )
     assert {name: found for name in pages if (found := mentions(f"/{name}"))} == {}

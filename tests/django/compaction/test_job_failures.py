@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from django.db import transaction
 
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.compaction.ports import Claim, LocalSource
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.meta import BlockMeta
@@ -168,3 +169,20 @@ def test_a_kill_does_not_lose_duplicate_or_resurrect_profiles(tmp_path: Path) ->
     assert changes[DELETE] == 2
     assert changes[COMPACT] > 12
     assert changes[RETAIN] > 20
+
+
+def test_a_lease_from_before_the_clock_was_set_back_does_not_block_its_job(db: None) -> None:
+    jobs = OrmCompaction()
+    until_ms = jobs.now_ns() // 10**6 + 86_400_000
+    job = CompactionJob.objects.create(
+        tenant="ours",
+        level=2,
+        window_start_ns=0,
+        sources=[],
+        size_bytes=1,
+        turn_ms=0,
+        state="running",
+        until_ms=until_ms,
+    )
+    assert jobs.recover() == 1
+    assert list(jobs.next(1)) == [job.id]

@@ -85,3 +85,10 @@ def test_without_redis_the_limit_store_is_unavailable(server: Server) -> None:
     assert shared.register("team-a", [], 1) is None
     assert shared.level_bytes("team-a", 1, 1) is None
     assert shared.active_series("team-a", 1) is None
+
+
+def test_a_bucket_that_was_emptied_while_the_clock_was_ahead_is_replaced(client: redis.Redis) -> None:
+    client.hset("phlare:rate:team-a", mapping={"level": 0, "at": round((time.time() + 86_400) * 1e6)})
+    lease = RedisLimits(client).lend("team-a", 400, 400, 1000, 2000)
+    assert lease is not None
+    assert lease.granted_bytes == 400

@@ -94,3 +94,10 @@ def test_every_periodic_task_runs_and_the_skew_is_logged(
     assert f"{AHEAD_SECONDS} s ahead of the Redis clock" in log.read_text()
     reported = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
     assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in reported
+
+
+def test_a_run_from_before_the_clock_was_set_back_is_not_reported_as_recent(server: Server) -> None:
+    client = server.client()
+    client.set(TICK_KEY, 1, ex=TICK_TTL_SECONDS + 86_400)
+    with pytest.raises(LookupError, match="no periodic run since the Redis clock was set back"):
+        check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
