@@ -2,63 +2,99 @@
 
 from collections.abc import Callable
 from contextvars import ContextVar
+from types import FrameType
 from typing import Any
 
-from phlareweb.agent.labels import ActiveLabels
+from phlareweb.agent.calls import Call
+from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.layout import Layout
+from phlareweb.agent.native_ids import DefinitionIds
 
-def open(layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], /) -> None:
-    """Allocate the log and the tables. Raises OSError if the process may not read its own memory."""
+def open(layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], call: ContextVar[Any], /) -> None:
+    """Allocate the tables. Raises OSError if the process may not read its own memory, or is profiled already."""
 
-def probe() -> bytes:
-    """Return a log with the caller's stack as a wall sample. Its detail is 1 if the thread state is plausible."""
+def measure_layout(generator: object, first_argument: object, frame: FrameType, /) -> bool:
+    """Find the offsets that ``Layout`` lacks, given the calling generator; return whether that works."""
+
+def probe() -> object:
+    """Log the caller's stack as a wall sample. Its detail is 1 if the thread state is plausible."""
+
+def define(value: bytes, /) -> int:
+    """Store a serialized value and return its id, or 0 if the table is full."""
+
+def describe(kind: int, owner: object, definition: int, /) -> None:
+    """Associate a definition with the address of an object."""
+
+def add_renderer(code: object, /) -> None:
+    """Show each frame of ``code`` as the template line that describes its first argument."""
+
+def hook_calls(
+    label_ids: DefinitionIds,
+    statement_ids: DefinitionIds,
+    merge_labels: Callable[[LabelPairs, LabelPairs], LabelPairs],
+    encode_failure: Callable[[BaseException | str], bytes],
+    awaiting: ContextVar[object],
+    ensure_started: Callable[[], None],
+    reattach: Callable[[], None],
+    /,
+) -> None:
+    """Supply the slow paths of calls and queries, which run in the program's threads.
+
+    ``ensure_started`` is called for a call that begins while nothing is recorded, and ``reattach`` when the log has not
+    been read for several seconds.
+    """
+
+def open_log() -> int:
+    """Begin a new log and return its descriptor, which the caller closes. Raises OSError."""
 
 def start(cpu_period_ns: int, wall_period_ns: int, /) -> None:
     """Start recording in this process. Raises OSError. A fork does not record until it calls this itself."""
 
-def stop() -> None:
-    """Delete the timers, end the sampling threads and wake :func:`wait`."""
+def flush() -> None:
+    """Log the CPU time of each thread, and end the log's current interval."""
 
-def drain() -> bytes:
-    """Return the events since the last call, followed by each thread's CPU time. One thread at a time may call it."""
+def stop() -> None:
+    """Flush, delete the timers, end the sampling threads and close the log."""
+
+def count_threads() -> int:
+    """Return the number of the extension's own threads."""
 
 def register_thread() -> bool:
     """Start the calling thread's timer and record its CPU time when it ends. Return whether this process records."""
 
-def enter_call(labels: ActiveLabels, /) -> object:
-    """Set the current labels, and measure the calling thread's CPU time for them. No sample falls between the steps."""
+def name_thread(thread: int, name: str, /) -> None:
+    """Log the name of a thread."""
 
-def leave_call(labels: ActiveLabels, /) -> object:
-    """Set the current labels, and stop the measurement. No sample falls between the steps."""
+def begin_call(pairs: LabelPairs, /) -> Call:
+    """See ``Recorder.begin_call``."""
 
-def run_metered(labels: ActiveLabels, function: Callable[[], Any], /) -> Any:
-    """Call a function and measure its CPU time for these labels. Unlike a Python wrapper, this adds no frame."""
+def count_query(start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None:
+    """See ``Recorder.count_query``."""
 
-def stack_fingerprint() -> int | None:
-    """Return a hash of the instruction addresses in the caller's stack, or None if this process does not record."""
+def call_site() -> int:
+    """See ``Recorder.call_site``."""
 
-def watch_loop(period_ns: int, is_in_callback: bool, /) -> bool:
-    """Poll the calling thread's event loop for long callbacks; return whether the watchdog thread is running."""
+def watch_loop(loop: object, is_running: Callable[[], bool] | None, period_ns: int, is_in_callback: bool, /) -> None:
+    """Poll the calling thread's event loop for long callbacks. The caller keeps both objects alive meanwhile."""
 
 def unwatch_loop(thread: int, /) -> None:
     """Stop polling a thread."""
 
-def wait(seconds: float, /) -> bool:
-    """Wait until the next flush is due; return whether SIGTERM is waiting for it. The caller is never sampled."""
+def watch_tasks(period_ns: int, task_type: type | None, tasks: set[Any] | None, greenlets: set[Any], /) -> None:
+    """Sample the suspended tasks of watched loops, and greenlets. The sets contain weak references."""
 
-def terminate() -> None:
-    """End the process by SIGTERM."""
+def hook_task_names(task_type: type, on_rename: Callable[[Any], None], /) -> bool:
+    """Call ``on_rename`` with a task after its ``set_name``; return whether that works."""
 
-def set_exiting() -> None:
-    """Ignore a SIGTERM that has the default action, because the process is about to exit."""
+def ignore_sigterm() -> None:
+    """Ignore SIGTERM, because the process is about to exit."""
 
 def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""
 
-def hook_sigterm() -> None:
-    """Flush before SIGTERM ends the process, if the signal has its default action."""
-
-def hook_locks(lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], ...], /) -> bool:
+def hook_locks(
+    lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], ...], creation_site: Callable[[], int] | None, /
+) -> bool:
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
 
 def hook_allocators() -> bool:

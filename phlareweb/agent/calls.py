@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Protocol
 
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Stack
-from phlareweb.agent.labels import NO_LABELS, current, with_defaults
 from phlareweb.agent.stacks import cut, frame_of
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
@@ -60,14 +59,6 @@ def running_call() -> Call | None:
     """Return the innermost call of the current context, or None if there is none or it has ended."""
     call = current_call.get()
     return None if call is None or call.has_ended else call
-
-
-def labels_in(context: Context) -> LabelPairs:
-    """Return the labels of the work in a context: those of its calls, and those of its blocks or its task."""
-    labels, call = context.get(current, NO_LABELS), context.get(current_call)
-    if call is None or call.has_ended or not (of_calls := with_defaults(call.pairs, call.outer_pairs)):
-        return labels.pairs
-    return of_calls if labels.is_task_name else with_defaults(labels.pairs, of_calls)
 
 
 def failure_stack(cause: BaseException | str) -> Stack:

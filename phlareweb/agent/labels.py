@@ -1,27 +1,40 @@
 """The labels of the running request, task or ``with`` block.
 
 The labels are stored in one context variable, so they automatically follow asyncio tasks, greenlets and ``to_thread``
-calls. When the C extension takes a sample, it records the memory address of the variable's value.
+calls. When the C extension takes a sample, it recognizes the variable's value by its address.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextvars import ContextVar
 
+from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.profiles import LabelPairs
 
 #: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
 MAX_LABEL_SETS = 1000
-#: Routes and tasks have a higher limit, so that other labels cannot crowd them out.
-MAX_CALL_LABEL_SETS = 2 * MAX_LABEL_SETS
+#: The labels of calls have their own limit, so that other labels cannot crowd them out. So have names.
+MAX_CALL_LABEL_SETS = 4000
+MAX_TASK_NAMES = 1000
+#: Replaces the names of tasks and threads beyond the limit.
+OTHER_NAME = "[other]"
 
-_NUMBER = re.compile(r"[0-9]+")
+_ID = re.compile(
+    r"""(?<![0-9a-z]) (?: [0-9a-f]{8} (?:[-_][0-9a-f]{4}){3} [-_][0-9a-f]{12}  # a UUID
+                        | 0x[0-9a-f]+ | [0-9a-f]{8,} | (?=[a-f]*[0-9]) [0-9a-f]{6,}  # an address or a hash
+                        | (?=(?:[a-z]*[0-9]+[a-z]){2}) [0-9a-z]{16,}  # a ULID or a random token
+                      ) (?![0-9a-z])
+        | [0-9]+""",
+    re.IGNORECASE | re.VERBOSE | re.ASCII,
+)
+_MAX_NAME_LENGTH = 1024
 
 
 def without_numbers(name: str) -> str:
-    """Return the name of a thread or task as a label value: ``Thread-12`` becomes ``Thread-_``."""
-    return _NUMBER.sub("_", name)
+    """Return the name of a thread or task as a label value, with ``_`` for each number, UUID or similar id."""
+    return _ID.sub("_", name[:_MAX_NAME_LENGTH])
 
 
 def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
@@ -29,47 +42,57 @@ def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
     return tuple(dict(defaults + pairs).items()) if pairs else defaults
 
 
+class _LabelSets:
+    """All label sets that descend from one root."""
+
+    def __init__(self) -> None:
+        self.of_blocks: dict[LabelPairs, ActiveLabels] = {}
+        self.of_tasks: dict[str, ActiveLabels] = {}
+        self.observer: Callable[[ActiveLabels], None] | None = None
+
+
 class ActiveLabels:
     """An immutable set of labels. Each set is created once and never freed, so its memory address serves as its id."""
 
-    __slots__ = ("_by_address", "_children", "is_task_name", "pairs")
+    __slots__ = ("_all", "_children", "is_task_name", "pairs")
 
     def __init__(self, pairs: LabelPairs = (), parent: ActiveLabels | None = None, is_task_name: bool = False) -> None:
         self.pairs = pairs
         #: Whether this is only the name of an asyncio task or greenlet, which any other labels replace.
         self.is_task_name = is_task_name
-        self._children: dict[LabelPairs | str, ActiveLabels] = {}
-        self._by_address: dict[int, ActiveLabels] = parent._by_address if parent else {}
-        self._by_address[id(self)] = self
+        self._children: dict[LabelPairs, ActiveLabels] = {}
+        self._all: _LabelSets = parent._all if parent else _LabelSets()
+        if self._all.observer is not None:
+            self._all.observer(self)
 
-    def extended(self, pairs: LabelPairs, limit: int = MAX_LABEL_SETS) -> ActiveLabels:
-        """Return a label set that has these labels, with ``pairs`` added or replaced.
-
-        ``limit`` is the maximum number of label sets. Once the limit is reached, no new set is created and the current
-        set is returned unchanged.
-        """
+    def extended(self, pairs: LabelPairs) -> ActiveLabels:
+        """Return these labels with ``pairs`` added or replaced; this set if there are too many."""
         if (known := self._children.get(pairs)) is not None:
             return known
-        merged = tuple(dict(pairs if self.is_task_name else self.pairs + pairs).items())
-        return self._add_child(pairs, merged, False, limit)
+        merged, sets = tuple(dict(pairs if self.is_task_name else self.pairs + pairs).items()), self._all.of_blocks
+        if merged not in sets and len(sets) >= MAX_LABEL_SETS:
+            names = ", ".join(name for name, _ in pairs)
+            report_once(
+                f"the limit of {MAX_LABEL_SETS} label combinations is reached: new values of {names} are ignored"
+            )
+            return self
+        return self._children.setdefault(pairs, sets.get(merged) or sets.setdefault(merged, ActiveLabels(merged, self)))
 
     def for_task(self, name: str) -> ActiveLabels:
         """Return the labels for a new task. A task that inherits no labels is labelled with its name."""
         if self.pairs and not self.is_task_name:
             return self
-        name = without_numbers(name)
-        return self._children.get(name) or self._add_child(name, (("task", name),), True, MAX_LABEL_SETS)
+        sets = self._all.of_tasks
+        if name not in sets and (name := without_numbers(name)) not in sets and len(sets) >= MAX_TASK_NAMES:
+            report_once(f"the limit of {MAX_TASK_NAMES} task names is reached: new names are shown as {OTHER_NAME}")
+            name = OTHER_NAME
+        return sets.get(name) or sets.setdefault(name, ActiveLabels((("task", name),), self, is_task_name=True))
 
-    def at_address(self, address: int) -> ActiveLabels:
-        """Return the label set whose ``id()`` is ``address``. If the address is unknown, return this set."""
-        return self._by_address.get(address, self)
-
-    def _add_child(self, key: LabelPairs | str, pairs: LabelPairs, is_task_name: bool, limit: int) -> ActiveLabels:
-        if (pairs, is_task_name) == (self.pairs, self.is_task_name):  # recursion must not use up the limit
-            return self._children.setdefault(key, self)
-        if len(self._by_address) > limit:
-            return self
-        return self._children.setdefault(key, ActiveLabels(pairs, self, is_task_name))
+    def observe(self, observer: Callable[[ActiveLabels], None]) -> None:
+        """Call ``observer`` with every present and future descendant of this root."""
+        self._all.observer = observer
+        for labels in [*self._all.of_blocks.values(), *self._all.of_tasks.values()]:
+            observer(labels)
 
 
 NO_LABELS = ActiveLabels()

@@ -29,9 +29,6 @@ class RunningLoops:
         #: Whether loops can start unnoticed, because uvloop was imported first and calls the unwrapped function.
         self.need_discovery = False
 
-    def __bool__(self) -> bool:
-        return bool(self._by_thread)
-
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap the asyncio function that every event loop implementation calls when a loop starts or stops running."""
         set_running_loop = asyncio.events._set_running_loop
@@ -61,14 +58,6 @@ class RunningLoops:
         loop = self.asyncio._get_running_loop() if self.asyncio else None
         if loop is not None and self._by_thread.get(get_native_id()) is not loop:
             self._add(loop, is_in_callback=True)
-
-    def running(self) -> list[Any]:
-        """Return the running loops. Loops that have stopped without calling the hook are removed from the tracker."""
-        loops = self._by_thread.copy()
-        for thread, loop in loops.items():
-            if self.need_discovery and not loop.is_running() and self._by_thread.get(thread) is loop:
-                self._remove(thread)
-        return list(loops.values())
 
     def _add(self, loop: Any, is_in_callback: bool) -> None:
         if self._sampler is not None:

@@ -12,7 +12,6 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
-from importlib import import_module
 from typing import Any, NoReturn
 
 from phlareweb.agent.calls import Call
@@ -24,7 +23,6 @@ from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
-from phlareweb.agent.python_recorder import PythonRecorder
 from phlareweb.agent.recorder import QueryCounter, Recorder
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
@@ -165,8 +163,11 @@ class ProcessProfiler:
         return recorder
 
     def _native_recorder(self) -> Recorder:
-        sampler = import_module("phlareweb.agent.native_sampler").NativeSampler(self._config, self.import_hooks)
-        return PythonRecorder(self._config, self._channel, sampler, self._loops, self._tasks, self.ensure_started)
+        from phlareweb.agent.native_recorder import NativeRecorder
+
+        return NativeRecorder(
+            self._config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
+        )
 
     def _install_hooks(self, recorder: Recorder) -> None:
         os.register_at_fork(after_in_child=self._after_fork)

@@ -11,6 +11,8 @@ SamplesBySchema = dict[ProfileSchema, Samples]
 MAX_FRAMES = 256
 #: The outermost frames that a deeper stack retains.
 ROOT_FRAMES = 64
+#: An event loop is polled this many times per stall threshold.
+POLLS_PER_THRESHOLD = 4
 #: The file of a frame whose name is an SQL statement.
 SQL_FILE = "<sql>"
 

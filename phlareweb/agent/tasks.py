@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
@@ -19,6 +21,8 @@ class TaskNames:
     def __init__(self, loops: RunningLoops) -> None:
         self._loops = loops
         self.greenlets: WeakSet[Any] = WeakSet()
+        #: Called once, when the next greenlet starts.
+        self.on_first_greenlet: Callable[[], None] | None = None
 
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap asyncio's task creation to store each task's name in its context, where the sampler can read it."""
@@ -33,8 +37,11 @@ class TaskNames:
             with suppress(Exception):
                 if greenlet.gr_context is None:
                     context = greenlet.gr_context = Context()
-                    context.run(current.set, NO_LABELS.for_task(name_of_greenlet(greenlet)))
+                    context.run(current.set, NO_LABELS.for_task(_name_of_greenlet(greenlet)))
                 self.greenlets.add(greenlet)
+                if (notify := self.on_first_greenlet) is not None:
+                    self.on_first_greenlet = None
+                    notify()
 
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
@@ -54,6 +61,20 @@ class TaskNames:
         return create_named_task
 
 
-def name_of_greenlet(greenlet: Any) -> str:
+def _name_of_greenlet(greenlet: Any) -> str:
     """Return a greenlet's name without reading its ``name`` property, which would assign a number as a side effect."""
     return str(vars(greenlet).get("name", "Greenlet-_"))
+
+
+def follow_rename(task: Any) -> None:
+    """Store the new name of an asyncio task in its context."""
+    context = next(one for one in gc.get_referents(task) if type(one) is Context)  # 3.11 has no Task.get_context
+    labels = context.get(current, NO_LABELS)
+    if (renamed := labels.for_task(task.get_name())) is labels:
+        return
+    asyncio = sys.modules["asyncio"]
+    if asyncio._get_running_loop() is not None and asyncio.current_task() is task:
+        current.set(renamed)
+    else:
+        with suppress(RuntimeError):  # the context is entered in another thread
+            context.run(current.set, renamed)

@@ -16,10 +16,11 @@ _BOUNDS = [ceil(2 ** (index / 8)) for index in range(8 * 63 + 1)]
 
 def bucket_frame(duration_ns: int) -> Frame:
     """Return the frame that names the histogram bucket of a duration."""
-    return f"<= {_upper_bound(duration_ns)} ns", "", 0
+    return f"<= {bucket_bound(duration_ns)} ns", "", 0
 
 
-def _upper_bound(duration_ns: int) -> int:
+def bucket_bound(duration_ns: int) -> int:
+    """Return the upper bound of a duration's bucket."""
     return _BOUNDS[bisect_left(_BOUNDS, duration_ns)]
 
 
@@ -30,11 +31,13 @@ class CallTotals:
         self._durations: defaultdict[LabelPairs, list[int]] = defaultdict(list)
         self._failures: Samples = {}
 
-    def add(self, pairs: LabelPairs, durations_ns: list[int], failure: Stack = ()) -> None:
-        """Add calls that have the same labels and outcome."""
+    def add(self, pairs: LabelPairs, durations_ns: list[int]) -> None:
+        """Add calls that have the same labels, whether or not they failed."""
         self._durations[pairs] += durations_ns
-        if failure:
-            add_sample(self._failures, (failure, pairs), len(durations_ns), sum(durations_ns))
+
+    def add_failure(self, pairs: LabelPairs, duration_ns: int, failure: Stack) -> None:
+        """Record that one of the added calls failed."""
+        add_sample(self._failures, (failure, pairs), 1, duration_ns)
 
     def take(self) -> SamplesBySchema:
         """Return the three profiles, and start again."""
@@ -45,7 +48,7 @@ class CallTotals:
             durations.sort()
             start = 0
             while start < len(durations):
-                end = bisect_right(durations, _upper_bound(durations[start]), start)
+                end = bisect_right(durations, bucket_bound(durations[start]), start)
                 buckets[(bucket_frame(durations[start]),), pairs] = [end - start, sum(durations[start:end])]
                 start = end
         failures, self._failures = self._failures, {}

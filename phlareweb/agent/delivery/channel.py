@@ -15,7 +15,7 @@ from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
+from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
 _SEND_SECONDS = 1.0
@@ -183,6 +183,9 @@ class Channel:
             config.detected_labels,
             config.is_injected,
             descriptors,
+            SamplingSettings(
+                10**9 // config.sample_rate_hz, config.stall_ms * 10**6, config.clock is Clock.WALL, config.memory
+            ),
         )
 
     def _spawn(self) -> None:

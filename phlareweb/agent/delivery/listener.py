@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid
+from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid, with_local_pids
 
 #: Each program that shares an uploader registers one secret. The least recently used are evicted.
 _MAX_SECRETS = 10_000
@@ -67,8 +67,11 @@ class MessageListener:
 
     def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
+        if self._listener.fileno() < 0:
+            return
         self._listener.shutdown(socket.SHUT_RD)
         yield from self.receive(0)
+        self._selector.unregister(self._listener)
         self._listener.close()
 
     def _read(self, connection: socket.socket) -> Iterator[Envelope]:
@@ -85,7 +88,9 @@ class MessageListener:
             for descriptor in descriptors:
                 os.close(descriptor)
         else:
-            yield Envelope(decode_message(body), connection, descriptors)
+            if not isinstance(message := decode_message(body), str):
+                message = with_local_pids(message, connection)
+            yield Envelope(message, connection, descriptors)
 
     def _read_body(self, connection: socket.socket) -> bytes | None:
         """Return the message body, or None if it is truncated or not authenticated.

@@ -19,6 +19,8 @@ from phlareweb.agent.delivery.upload_queue import UploadQueue
 
 #: Half of the server's default limit for one profile.
 _MAX_SAMPLES = 50_000
+#: The minimum time between two reads of the event logs. Decoding is cheaper in larger batches.
+_READ_SECONDS = 0.9
 
 
 @dataclass(slots=True)
@@ -39,15 +41,34 @@ class Outbox:
         self._sources = SourceReader()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
+        self._next_read = 0.0
+        processes.on_killed = self.close_log
 
     def add(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
         """Add profiles to the next upload. Gauges must contain the sampled heap only."""
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
         self._merge(process, [one for one in profiles if not one.schema.is_gauge])
 
+    def read_logs(self) -> None:
+        """Read the event logs, unless that was done very recently."""
+        if is_due := (now := time.monotonic()) >= self._next_read:
+            self._next_read = now + _READ_SECONDS
+        for process in self._processes:
+            if process.log is not None and not self._windows[process.message.destination].due:
+                self.add(process, process.log.take(is_flush=False))
+            elif process.log is not None and is_due:
+                process.log.read()
+
+    def close_log(self, process: ProfiledProcess) -> None:
+        """Add the rest of an event log that its process no longer writes."""
+        log, process.log = process.log, None
+        if log is not None:
+            self.add(process, log.take_last(process.message.destination.upload_seconds))
+
     def end_process(self, process: ProfiledProcess) -> None:
         """Add the last gauges of a process that is no longer profiled, and remove it from the table."""
         process.measure()
+        self.close_log(process)
         # A short program has already freed its data, so it reports its peak as memory in use.
         if time.monotonic_ns() - process.first_seen_ns < process.message.destination.upload_seconds * 10**9:
             process.memory = process.memory._replace(anonymous=process.memory.anonymous_peak)
@@ -63,6 +84,8 @@ class Outbox:
             running = [one for one in self._processes.running() if one.message.destination == destination]
             for process in running:
                 process.measure()
+                if process.log is not None:
+                    self.add(process, process.log.take(is_flush=not only_due))
             self._add_gauges(running)
             if window.profiles:
                 self.queues[destination].put(self._push_request(window))

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.process_slots import ProcessSlots
 from phlareweb.agent.delivery.procfs import start_time
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
@@ -29,6 +30,7 @@ class ProfiledProcess:
     first_seen_ns: int
     labels: LabelPairs = ()  #: of its series
     slots: dict[str, int] = field(default_factory=dict)  #: by service
+    log: EventLog | None = None
     rollup: int | None = None  #: a descriptor of its ``smaps_rollup``
     memory: ResidentMemory = ResidentMemory({}, 0, 0)  # noqa: RUF009
     heap: Gauges = field(default_factory=dict)  #: the latest snapshots of its sampled heap
@@ -51,6 +53,12 @@ class ProcessTable:
     def __init__(self, host: Mapping[str, str], slots: ProcessSlots) -> None:
         self._host, self._slots = host, slots
         self._by_pid: dict[int, ProfiledProcess] = {}
+        #: Called for each process that ended without a last message, before it is removed.
+        self.on_killed: Callable[[ProfiledProcess], None] = lambda _process: None
+
+    def __iter__(self) -> Iterator[ProfiledProcess]:
+        """Iterate over all processes, without checking whether they are still running."""
+        return iter(self._by_pid.values())
 
     def update(self, message: ProcessMessage, source: SourceRequest) -> ProfiledProcess:
         """Return the sender of ``message``. An unknown sender is added, and gets a process number."""
@@ -74,6 +82,7 @@ class ProcessTable:
         """Remove the processes that ended without a last message, and return the others."""
         for pid, process in list(self._by_pid.items()):
             if process.start_time is None or start_time(pid) != process.start_time:
+                self.on_killed(process)
                 self.remove(process)
         return list(self._by_pid.values())
 

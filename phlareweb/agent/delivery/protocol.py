@@ -7,6 +7,8 @@ forked process send profiles after it has dropped its privileges.
 
 The body of a message is a marshalled :class:`ProcessMessage`, or a string: a notice for the uploader to print.
 
+With the C extension, a process sends no profiles. Its first message passes the descriptor of an event log instead.
+
 This module uses ``_socket``, because gevent and test plugins do not patch that module and it has no imports.
 """
 
@@ -36,15 +38,15 @@ ACK = b"+"
 #: How long the last process of a program waits at exit for the server.
 EXIT_WAIT_SECONDS = 2.0
 
-#: The name under which a process passes the descriptor of its ``smaps_rollup``.
-ROLLUP = "rollup"
+#: The names under which a process passes the descriptors of its ``smaps_rollup`` and of its event log.
+ROLLUP, EVENT_LOG = "rollup", "events"
 
 SECRET_BYTES = 16
 HEADER = struct.Struct(f"!{SECRET_BYTES}sI")  #: the secret and the size of the body
 _BLOCKED_SIGNALS = (_signal.SIGINT, _signal.SIGTERM)
 _PEER_CREDENTIALS = struct.Struct("iII")
 #: All supported Python versions read and write this version of the format.
-_MARSHAL_VERSION = 4
+MARSHAL_VERSION = 4
 
 
 class Request(IntEnum):
@@ -65,6 +67,15 @@ class Destination(NamedTuple):
     upload_seconds: int
 
 
+class SamplingSettings(NamedTuple):
+    """What the uploader needs to know to decode an event log."""
+
+    cpu_period_ns: int = 0
+    stall_ns: int = 0
+    is_wall_clock: bool = False  #: the threads' wall time replaces their CPU time
+    has_memory: bool = False
+
+
 class ProcessMessage(NamedTuple):
     """What a profiled process sends to the uploader."""
 
@@ -81,17 +92,19 @@ class ProcessMessage(NamedTuple):
     is_injected: bool = False
     #: The names of the file descriptors that are passed with the message, in order.
     descriptors: tuple[str, ...] = ()
+    sampling: SamplingSettings = SamplingSettings()
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:
     """Return header and body. Raises ValueError if a profile contains anything but built-in types."""
     if isinstance(message, str):
-        body = marshal.dumps(message, _MARSHAL_VERSION)
+        body = marshal.dumps(message, MARSHAL_VERSION)
     else:
         fields = message._asdict()
         fields["profiles"] = [(tuple(schema), *rest) for schema, *rest in message.profiles]
         fields["destination"], fields["request"] = tuple(message.destination), int(message.request)
-        body = marshal.dumps(fields, _MARSHAL_VERSION)
+        fields["sampling"] = tuple(message.sampling)
+        body = marshal.dumps(fields, MARSHAL_VERSION)
     return HEADER.pack(secret, len(body)) + body
 
 
@@ -101,6 +114,7 @@ def decode_message(body: bytes) -> ProcessMessage | str:
         return fields
     fields["destination"], fields["request"] = Destination(*fields["destination"]), Request(fields["request"])
     fields["profiles"] = [ProcessProfile(ProfileSchema(*schema), *rest) for schema, *rest in fields["profiles"]]
+    fields["sampling"] = SamplingSettings(*fields["sampling"])
     return ProcessMessage(**fields)
 
 
@@ -120,9 +134,20 @@ def peer_uid(connection: _socket.socket) -> int:
 
 def peer_ids(connection: _socket.socket) -> tuple[int, int]:
     """Return the effective user id and group id of the process at the other end."""
-    credentials = connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER_CREDENTIALS.size)
-    _, uid, gid = _PEER_CREDENTIALS.unpack(credentials)
+    _, uid, gid = _credentials(connection)
     return uid, gid
+
+
+def with_local_pids(message: ProcessMessage, connection: _socket.socket) -> ProcessMessage:
+    """Translate the pid of a sender in a nested PID namespace, so that the uploader can tell whether it is running."""
+    pid = _credentials(connection)[0] or message.pid
+    return message._replace(pid=pid, origin_pid=pid if message.origin_pid == message.pid else message.origin_pid)
+
+
+def _credentials(connection: _socket.socket) -> tuple[int, ...]:
+    return _PEER_CREDENTIALS.unpack(
+        connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER_CREDENTIALS.size)
+    )
 
 
 def spawn_uploader(address: str, *arguments: str) -> int:

@@ -1,8 +1,9 @@
 """The uploader process, which merges the profiles of a program's processes and uploads them at intervals.
 
 An uploader runs until all its *owner* processes have exited. Under ``phlare run``, the only owner is the profiled
-command. Without ``phlare run``, every process that started a profiler is an owner. A process that outlives the
-uploader, such as a daemon, starts a new uploader.
+command. Without ``phlare run``, every process that started a profiler is an owner. A process that outlives the owners,
+such as a daemon, becomes an owner after the report if the uploader reads its event log. Otherwise it starts a new
+uploader.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from contextlib import suppress
 
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.escapes import find_escapes
+from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
 from phlareweb.agent.delivery.outbox import Outbox
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
@@ -59,15 +61,29 @@ class Uploader:
         else:
             while not self._outbox.queues and time.monotonic() < self._started + _FIRST_MESSAGE_SECONDS:
                 self._receive(_POLL_SECONDS)
+        self._serve_owners()
+        reporter = self._reporter
+        while daemons := self._finish():
+            self._run, self._reporter = None, Reporter()
+            for pid in daemons:
+                self._add_owner(pid)
+            self._serve_owners()
+        if self._wait_for_server():
+            reporter.delivered()
+
+    def _daemons(self) -> list[int]:
+        return [process.message.pid for process in self._processes.running() if process.log is not None]
+
+    def _serve_owners(self) -> None:
         while self._owners:
             if self._waiters:
                 self._reporter.checkpoint()
                 self._flush()
                 self._release_waiters()
+            self._outbox.read_logs()
             self._outbox.upload(only_due=True)
             self._receive(_POLL_SECONDS)
             self._report_escapes()
-        self._finish()
 
     def _receive(self, timeout: float) -> None:
         self._handle(self._listener.receive(timeout))
@@ -84,7 +100,13 @@ class Uploader:
 
     def _record(self, message: ProcessMessage, connection: socket.socket, descriptors: Mapping[str, int]) -> None:
         source = SourceRequest(message.source_loaded_ns, *protocol.peer_ids(connection))
+        if protocol.EVENT_LOG in descriptors:
+            for previous in self._processes:  # before its labels change: the process may have called exec
+                if previous.message.pid == message.pid:
+                    self._outbox.close_log(previous)
         process = self._processes.update(message, source)
+        if protocol.EVENT_LOG in descriptors:
+            process.log = EventLog(descriptors[protocol.EVENT_LOG], message.sampling, self._reporter.notice)
         process.set_rollup(descriptors.get(protocol.ROLLUP))
         self._outbox.add(process, message.profiles)
         if message.request in (Request.STOP, Request.EXIT):
@@ -144,20 +166,28 @@ class Uploader:
             if (error := queue.flush(protocol.EXIT_WAIT_SECONDS)) is not None:
                 self._reporter.upload_ended(destination.url, error)
 
-    def _finish(self) -> None:
-        self._handle(self._listener.drain_and_close())
+    def _finish(self) -> list[int]:
+        """Upload and report. Return the processes whose event logs must still be read."""
+        if not (daemons := self._daemons()):
+            self._handle(self._listener.drain_and_close())
+            daemons = self._daemons()
         self._flush()
         queues = self._outbox.queues.values()
         self._reporter.finish(is_complete=all(queue.is_complete for queue in queues))
-        self._slots.release_all()
+        if not daemons:
+            self._slots.release_all()
         os.dup2(1, 2)  # /dev/null: a caller may be reading the program's stderr until its end
         self._release_waiters()
+        return daemons
+
+    def _wait_for_server(self) -> bool:
+        """Return whether everything was uploaded in the end."""
+        queues = self._outbox.queues.values()
         deadline = time.monotonic() + _SERVER_START_SECONDS
         for queue in queues:  # a slow or starting server still gets the rest
             while isinstance(queue.flush(TIMEOUT_SECONDS), ServerStartingError) and time.monotonic() < deadline:
                 time.sleep(2 * _POLL_SECONDS)
-        if all(queue.is_complete for queue in queues):
-            self._reporter.delivered()
+        return all(queue.is_complete for queue in queues)
 
     def _release_waiters(self) -> None:
         while self._waiters:

@@ -162,7 +162,9 @@ class CallCounter:
         totals = CallTotals()
         for _ in range(len(self._calls)):
             pairs, duration_ns, failure = self._calls.popleft()
-            totals.add(pairs, [duration_ns], failure)
+            totals.add(pairs, [duration_ns])
+            if failure:
+                totals.add_failure(pairs, duration_ns, failure)
         queries: Samples = {}
         for _ in range(len(self._queries)):
             stack, labels, duration_ns = query = self._queries.popleft()

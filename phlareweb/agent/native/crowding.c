@@ -4,15 +4,13 @@
  * or two, the ticks hit the same parts of its cycle again and again. Their number is still right, so the clocks that
  * `missed.c` compares show nothing. The signs are short bursts of work, and long waits for a core.
  */
-#include "native.h"
+#include "crowding.h"
 
 #include <sys/resource.h>
 
 #define MAX_BURST_TICKS 2
 /* The mean per turn on a core. A wake-up on an idle core takes a few microseconds. */
 #define MIN_WAIT_NS (100 * MICROSECOND)
-/* A process that gets this share of a core is not being crowded out: its threads only wait for each other. */
-#define MAX_UTILIZATION 0.8
 /* Per check, for the running and for the ended threads each. */
 #define MAX_THREADS_READ 8
 
@@ -42,8 +40,8 @@ void record_final_core_waits(struct thread *thread) {
 }
 
 bool is_in_step_with_ticks(int64_t since, int64_t now, int64_t cpu_ns, int64_t sleeps) {
-    bool has_short_bursts =
-        cpu_ns < MAX_BURST_TICKS * tick_ns * sleeps && (double)cpu_ns < MAX_UTILIZATION * (double)(now - since);
+    bool has_short_bursts = cpu_ns < MAX_BURST_TICKS * tick_ns * sleeps &&
+                            (double)cpu_ns < MAX_CROWDED_UTILIZATION * (double)(now - since);
     int remaining = has_short_bursts ? MAX_THREADS_READ : 0;
     for (struct thread *thread = threads; thread < threads + thread_slots && remaining; thread++) {
         if (!thread->tid || !thread->state || thread->is_profiler || thread->active_at < since) continue;

@@ -1,21 +1,57 @@
-/* The event log: two buffers, of which one is written while Python reads the other. */
-#include "native.h"
+/* The event log: a ring buffer in memory that is shared with the uploader, which can read it even after a kill.
+ *
+ * `decoding/ring.py` is the reader. It frees the pages that it has read, so only unread events use memory.
+ */
+#include "log.h"
 
-#define LOG_SIZE ((size_t)8 << 20)
-/* A lost sample only makes a profile less precise. A lost total or free would make it wrong, so these have a reserve. */
-#define RESERVE ((size_t)2 << 20)
-#define MAX_SPIN_NS (100 * MICROSECOND)
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#define HEADER_SIZE ((size_t)64 << 10) /* a multiple of all page sizes */
+#define RING_SIZE ((size_t)16 << 20)
+/* The ring is mapped twice in a row, so that an event can cross its end. */
+#define MAPPING_SIZE (HEADER_SIZE + 2 * RING_SIZE)
+/* A lost sample only makes a profile less precise. Any other loss would make it wrong, so samples leave this free. */
+#define RESERVE (RING_SIZE / 4)
+#define MAX_SPIN_NS (50 * MICROSECOND)
+#define MEMFD_CLOSE_ON_EXEC 1
 
 atomic_bool is_recording;
-uint64_t log_generation = 1;
+uint32_t log_generation;
 
+static struct header {
+    _Atomic uint64_t written, read; /* bytes since the start */
+    _Atomic uint64_t lost_events;
+} *header;
+static uint64_t appended;
 static atomic_flag locked = ATOMIC_FLAG_INIT;
-static char *buffers;
-static size_t used;
 
-static char *current_buffer(void) { return buffers + log_generation % 2 * LOG_SIZE; }
+static bool map_part(char *address, size_t size, int file, off_t offset) {
+    return mmap(address, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, file, offset) != MAP_FAILED;
+}
 
-bool log_open(void) { return buffers || (buffers = map_zeroed(2 * LOG_SIZE)); }
+int log_open(void) {
+    log_close();
+    int file = (int)syscall(SYS_memfd_create, "phlare-events", MEMFD_CLOSE_ON_EXEC);
+    if (file < 0) return -1;
+    char *start = mmap(NULL, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    header = start == MAP_FAILED ? NULL : (struct header *)start;
+    appended = 0;
+    log_generation++;
+    if (header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 && map_part(start, HEADER_SIZE + RING_SIZE, file, 0) &&
+        map_part(start + HEADER_SIZE + RING_SIZE, RING_SIZE, file, HEADER_SIZE))
+        return file;
+    int error = errno;
+    log_close();
+    close(file);
+    errno = error;
+    return -1;
+}
+
+void log_close(void) {
+    if (header) munmap(header, MAPPING_SIZE);
+    header = NULL;
+}
 
 /* Spins briefly, because all cores get their timer tick at the same time. */
 bool log_try_lock(void) {
@@ -29,29 +65,35 @@ void log_lock(void) {
     while (!log_try_lock()) nanosleep(&(struct timespec){0, MAX_SPIN_NS}, NULL);
 }
 
-void log_unlock(void) { atomic_flag_clear(&locked); }
+void log_unlock(void) {
+    if (header) atomic_store_explicit(&header->written, appended, memory_order_release);
+    atomic_flag_clear_explicit(&locked, memory_order_release);
+}
 
 struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size) {
-    bool is_essential = kind == EVENT_RESET || kind == EVENT_CPU_TIME || kind == EVENT_FREE;
+    if (!header) return NULL;
     size_t size = sizeof(struct event) + (payload_size + 7) / 8 * 8;
-    if (used + size > (is_essential ? LOG_SIZE : LOG_SIZE - RESERVE)) return NULL;
-    if (used < LOG_SIZE / 4 && used + size >= LOG_SIZE / 4) request_flush();
-    struct event *event = (struct event *)(current_buffer() + used);
-    *event = (struct event){.kind = kind, .payload_size = (uint32_t)payload_size, .thread = (uint64_t)thread};
-    used += size;
+    /* The page in which the reader has stopped is yet to be freed, so it must not be written again. */
+    if (appended + size - header->read > RING_SIZE - (kind < EVENT_CPU ? HEADER_SIZE : RESERVE)) {
+        header->lost_events++;
+        return NULL;
+    }
+    struct event *event = (struct event *)((char *)header + HEADER_SIZE + appended % RING_SIZE);
+    *event = (struct event){.kind = kind, .payload_size = (uint32_t)payload_size, .thread = (uint32_t)thread};
+    appended += size;
     return event;
 }
 
-const char *log_swap(size_t *size) {
-    const char *previous = current_buffer();
-    *size = used;
-    used = 0;
-    log_generation++;
-    return previous;
+struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload, size_t size) {
+    struct event *event = log_append(kind, thread, size);
+    if (event && size) memcpy(event->payload, payload, size);
+    return event;
 }
 
+uint64_t log_bytes_read(void) { return header ? header->read : 0; }
+
 void log_reset_after_fork(void) {
-    used = 0;
-    log_generation += 2;
+    is_recording = false;
+    log_close();
     log_unlock();
 }

@@ -1,12 +1,26 @@
-/* Samples the allocations of Python's three allocators and of NumPy's, and notices when a sampled block is freed. */
-#include "native.h"
+/* Samples the allocations of Python's three allocators and of NumPy's, and notices when a sampled block is freed.
+ *
+ * A block that grows counts only the added bytes, because `text += part` reallocates the whole string for each part.
+ */
+#include "memory.h"
+
+#include "stacks.h"
 
 #include <dlfcn.h>
 
-/* One sample per so many bytes on average. Larger blocks are all recorded, with their exact size. */
-#define INTERVAL ((int64_t)256 << 10)
-#define BUCKETS (1 << 16)
+/* The mean distance between two samples, in bytes. Larger blocks are all recorded, with their exact size. */
+#define MIN_DISTANCE ((int64_t)256 << 10)
+#define MAX_DISTANCE ((int64_t)1 << 40)
+/* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
+#define SAMPLES_PER_DOUBLING 512
+#define BUCKET_BITS 16
 #define MAX_BLOCKS (1 << 20)
+/* The sizes of recent blocks of at least MIN_CACHED_SIZE bytes are cached, for when they are reallocated. */
+#define SIZE_CACHE_BITS 12
+#define MIN_CACHED_SIZE 513
+#define SIZE_BITS 32
+/* A block that shrinks by less than this fraction retains its size. */
+#define SHRINK_DIVISOR 64
 #define PYTHON_DOMAINS 3
 #define NUMPY_DEFAULT_HANDLER 306 /* the index of PyDataMem_DefaultHandler in NumPy's C API */
 
@@ -28,94 +42,166 @@ struct numpy_handler {
 
 /* The sampled blocks that are in use: a hash table with chaining. Index 0 of `blocks` means none. */
 struct table {
-    _Atomic uint32_t buckets[BUCKETS]; /* read without the lock, so that most frees cost one load */
-    uint32_t used, unused;             /* the highest index so far, and the head of the free list */
-    struct { void *address; uint32_t next; } blocks[MAX_BLOCKS];
+    _Atomic uint32_t buckets[1 << BUCKET_BITS]; /* read without the lock, so that most frees cost one load */
+    uint32_t used, unused;                      /* the highest index so far, and the head of the free list */
+    struct { void *address; size_t size; uint32_t next; } blocks[MAX_BLOCKS];
 };
 
-THREAD_LOCAL bool is_in_profiler;
-
-static THREAD_LOCAL int64_t bytes_until_sample;
-static THREAD_LOCAL bool has_countdown;
+static THREAD_LOCAL bool is_in_allocator;
+static THREAD_LOCAL struct { int64_t remaining, distance; } countdown;
+static _Atomic int64_t distance = MIN_DISTANCE;
+static int samples;
 static struct table *table;
+static _Atomic uint64_t cached_sizes[1 << SIZE_CACHE_BITS]; /* the low bits of the address, and the size */
 static struct allocator originals[PYTHON_DOMAINS + 1];
 
-static _Atomic uint32_t *bucket_of(void *address) {
-    return &table->buckets[(uintptr_t)address * 0x9E3779B97F4A7C15 >> 48];
+static _Atomic uint32_t *bucket_of(void *address) { return &table->buckets[hash_bits((uintptr_t)address, BUCKET_BITS)]; }
+
+static bool may_be_sampled(void *address) { return atomic_load_explicit(bucket_of(address), memory_order_relaxed); }
+
+static void cache_size(void *address, size_t size) {
+    if (size < MIN_CACHED_SIZE) return;
+    uint64_t entry = size >> SIZE_BITS ? 0 : (uint64_t)address << SIZE_BITS | size;
+    atomic_store_explicit(&cached_sizes[hash_bits((uintptr_t)address, SIZE_CACHE_BITS)], entry, memory_order_relaxed);
 }
 
-static void log_allocation(void *address, size_t size, int64_t bytes) {
+/* Returns 0 if the size is unknown. */
+static size_t cached_size(void *address) {
+    uint64_t entry = cached_sizes[hash_bits((uintptr_t)address, SIZE_CACHE_BITS)] ^ (uint64_t)address << SIZE_BITS;
+    return entry >> SIZE_BITS ? 0 : entry;
+}
+
+/* Returns the bytes that an allocation represents, or 0 if it is not sampled. */
+static inline int64_t sampled_bytes(size_t size) {
+    int64_t mean = atomic_load_explicit(&distance, memory_order_relaxed), bytes = 0;
+    if ((int64_t)size >= mean) return (int64_t)size;
+    /* A countdown starts at a random point, so that short threads are sampled fairly. */
+    if (countdown.distance != mean) countdown.remaining = (int64_t)((double)mean * random_fraction());
+    countdown.distance = mean;
+    for (countdown.remaining -= (int64_t)size; countdown.remaining < 0; bytes += mean) countdown.remaining += jittered(mean);
+    return bytes;
+}
+
+/* The next four need the lock. */
+
+static void link_block(uint32_t index, void *address, size_t size) {
+    table->blocks[index].address = address;
+    table->blocks[index].size = size;
+    table->blocks[index].next = *bucket_of(address);
+    atomic_store_explicit(bucket_of(address), index, memory_order_relaxed);
+}
+
+/* Returns the block's index, or 0. Call this before the block is freed: another thread may then get its address. */
+static uint32_t unlink_block(void *address) {
+    uint32_t index = *bucket_of(address), previous = 0;
+    while (index && table->blocks[index].address != address) previous = index, index = table->blocks[index].next;
+    if (index && previous) table->blocks[previous].next = table->blocks[index].next;
+    else if (index) atomic_store_explicit(bucket_of(address), table->blocks[index].next, memory_order_relaxed);
+    return index;
+}
+
+static void log_shrink(uint32_t index, size_t size) {
+    struct event *event = log_append(EVENT_SHRINK, 0, 0);
+    if (!event) return;
+    event->reference = index;
+    event->value = (int64_t)size;
+    event->count = (int64_t)table->blocks[index].size;
+}
+
+/* `index` is that of the block if it has been sampled before, or else 0. */
+static void log_allocation(uint32_t index, void *address, size_t size, int64_t bytes) {
+    if (++samples % SAMPLES_PER_DOUBLING == 0 && distance < MAX_DISTANCE) distance = 2 * distance;
+    struct event *event = log_stack(EVENT_ALLOCATION, current_tid(), PyGILState_GetThisThreadState(), READ_SAFELY);
+    if (!event) return;
+    event->value = bytes;
+    event->reference = index;
+    if (index) return;
+    event->count = round_randomly((double)bytes / (double)size);
+    if ((index = table->unused)) table->unused = table->blocks[index].next;
+    else if (table->used + 1 < MAX_BLOCKS) index = ++table->used;
+    if ((event->reference = index)) link_block(index, address, size);
+}
+
+static __attribute__((noinline)) void record_allocation(uint32_t index, void *address, size_t size, int64_t bytes) {
     int saved_errno = errno;
     log_lock();
-    uint32_t index = table->unused ? table->unused : table->used + 1;
-    struct event *event = log_stack(EVENT_ALLOCATION, current_tid(), PyGILState_GetThisThreadState(), MAX_FRAMES);
-    if (event) {
-        event->value = bytes;
-        event->count = round_randomly((double)bytes / (double)size);
-    }
-    if (event && index < MAX_BLOCKS) {
-        if (table->unused) table->unused = table->blocks[index].next;
-        else table->used = index;
-        table->blocks[index].address = address;
-        table->blocks[index].next = *bucket_of(address);
-        *bucket_of(address) = index;
-        event->detail = (uintptr_t)address;
-    }
+    log_allocation(index, address, size, bytes);
     log_unlock();
     errno = saved_errno;
 }
 
-static void *allocated(void *address, size_t size) {
-    if (!address || !size || !is_recording) return address;
-    int64_t bytes = (int64_t)size;
-    if (bytes < INTERVAL) {
-        if ((bytes_until_sample -= bytes) >= 0) return address;
-        /* A thread starts at a random point of an interval, so that short threads are sampled fairly. */
-        if (!has_countdown) bytes_until_sample += (int64_t)(INTERVAL * random_fraction());
-        has_countdown = true;
-        for (bytes = 0; bytes_until_sample < 0; bytes += INTERVAL)
-            bytes_until_sample += (int64_t)(INTERVAL * (0.5 + random_fraction()));
-    }
-    if (bytes) log_allocation(address, size, bytes);
+static inline void *allocated(void *address, size_t size) {
+    if (!address || !is_recording) return address;
+    cache_size(address, size);
+    int64_t bytes = sampled_bytes(size);
+    if (bytes) record_allocation(0, address, size, bytes);
     return address;
 }
 
-/* Call this before the block is freed: afterwards another thread may get the same address. */
-static void forget(void *address) {
-    if (!atomic_load_explicit(bucket_of(address), memory_order_relaxed)) return;
+static void *resize(const struct allocator *allocator, void *context, void *block, size_t size) {
+    uint32_t index = 0, generation = log_generation;
+    if (may_be_sampled(block)) {
+        log_lock();
+        index = unlink_block(block);
+        log_unlock();
+    }
+    size_t old_size = index ? table->blocks[index].size : cached_size(block);
+    void *result = allocator->realloc(context, block, size), *address = result ? result : block;
+    if (!result || (size < old_size && old_size - size < old_size / SHRINK_DIVISOR)) size = old_size;
+    if (index) {
+        log_lock();
+        if (generation != log_generation) index = 0; /* the table was reset meanwhile */
+        if (index && size < old_size) log_shrink(index, size);
+        if (index) link_block(index, address, size);
+        log_unlock();
+    }
+    cache_size(address, size);
+    int64_t bytes = size > old_size && is_recording ? sampled_bytes(size - old_size) : 0;
+    if (bytes) record_allocation(index, address, size, bytes);
+    return result;
+}
+
+static __attribute__((noinline)) void record_free(void *address) {
     int saved_errno = errno;
     log_lock();
-    uint32_t index = *bucket_of(address), previous = 0;
-    while (index && table->blocks[index].address != address) previous = index, index = table->blocks[index].next;
+    uint32_t index = unlink_block(address);
     if (index) {
-        if (previous) table->blocks[previous].next = table->blocks[index].next;
-        else *bucket_of(address) = table->blocks[index].next;
+        log_shrink(index, 0);
         table->blocks[index].next = table->unused;
         table->unused = index;
-        struct event *event = log_append(EVENT_FREE, 0, 0);
-        if (event) event->detail = (uintptr_t)address;
     }
     log_unlock();
     errno = saved_errno;
 }
 
+static inline void forget(void *address) {
+    if (may_be_sampled(address)) record_free(address);
+}
+
+/* The previous size of a small block is unknown, so it is treated as freed and allocated again. */
+static void *reallocate(const struct allocator *allocator, void *context, void *block, size_t size) {
+    if (size >= 2 * MIN_CACHED_SIZE && block) return resize(allocator, context, block, size);
+    forget(block);
+    return allocated(allocator->realloc(context, block, size), size);
+}
+
 /* One allocator calls another for large blocks. Only the outer call counts. */
-#define OUTERMOST(call, size)                \
-    if (is_in_profiler) return call;         \
-    is_in_profiler = true;                   \
-    void *result = allocated(call, size);    \
-    is_in_profiler = false;                  \
+#define OUTERMOST(plain, recorded)     \
+    if (is_in_allocator) return plain; \
+    is_in_allocator = true;            \
+    void *result = recorded;           \
+    is_in_allocator = false;           \
     return result
+#define ALLOCATE(call, size) OUTERMOST(call, allocated(call, size))
 
 /* The hooks keep the original's context, so a thread that allocates while they are installed sees a valid pair. */
 #define HOOKS(n)                                                                                                       \
-    static void *malloc_##n(void *context, size_t size) { OUTERMOST(originals[n].malloc(context, size), size); }       \
+    static void *malloc_##n(void *context, size_t size) { ALLOCATE(originals[n].malloc(context, size), size); }        \
     static void *calloc_##n(void *context, size_t count, size_t size) {                                                \
-        OUTERMOST(originals[n].calloc(context, count, size), count * size);                                            \
+        ALLOCATE(originals[n].calloc(context, count, size), count * size);                                             \
     }                                                                                                                  \
     static void *realloc_##n(void *context, void *block, size_t size) {                                                \
-        forget(block);                                                                                                 \
-        OUTERMOST(originals[n].realloc(context, block, size), size);                                                   \
+        OUTERMOST(originals[n].realloc(context, block, size), reallocate(&originals[n], context, block, size));        \
     }
 #define PYTHON_HOOKS(n)                                \
     HOOKS(n)                                           \
@@ -162,6 +248,10 @@ bool hook_numpy_allocator(PyObject *api_capsule) {
 
 void memory_reset(void) {
     if (table) reset_to_zero(table, sizeof *table);
-    has_countdown = false;
-    bytes_until_sample = 0;
+    countdown.distance = 0;
+}
+
+void renew_allocation_budget(void) {
+    samples = 0;
+    distance = MIN_DISTANCE;
 }

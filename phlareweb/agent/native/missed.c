@@ -2,14 +2,17 @@
  *
  * On a crowded core, a thread usually gets its turn right after a tick. If it sleeps or uses up its time slice before
  * the next tick, its CPU timer does not fire, however long the pattern lasts. The thread's tick clock then falls behind
- * its CPU clock. While that happens, the wall-clock thread polls about once per millisecond, and attributes the
+ * its CPU clock. While that happens, the sampling thread polls about once per millisecond, and attributes the
  * difference between the two clocks to the stacks that it finds at work. The wake-ups of the polling also make the
  * scheduler switch threads between ticks, which lets the timers fire again.
  *
  * If the program is in step with the ticks (`crowding.c`), the polls also take a full set of samples of their own.
  * Ticks then favour one part of the program's cycle, and polls favour long bursts, so each set counts for half.
  */
-#include "native.h"
+#include "missed.h"
+
+#include "cpu.h"
+#include "interpreter.h"
 
 #define POLL_NS MILLISECOND
 #define THREADS_PER_POLL 8 /* more active threads stretch the interval, which bounds the cost */
@@ -23,7 +26,6 @@
 /* A poll does not sample a thread that has used less CPU time since the last poll: it has only just woken up. */
 #define MIN_WORK_NS (150 * MICROSECOND)
 
-bool samples_twice;
 static int64_t polling_until, twice_until;
 static int64_t interval_ns = POLL_NS; /* the mean time between two polls */
 
@@ -42,7 +44,7 @@ static bool is_at_work(struct thread *thread) {
     return read_clock(cpu_clock_of(thread->tid)) > before_ns;
 }
 
-static void compare_clocks(struct thread *thread, int64_t now) {
+static void compare_clocks(struct thread *thread, int64_t now, bool may_be_crowded) {
     struct tick_audit *audit = &thread->audit;
     int64_t used_ns = thread->cpu_ns - audit->cpu_ns, ticked_ns = read_clock(tick_clock_of(thread->tid));
     if (ticked_ns < 0) return; /* the thread has ended */
@@ -53,7 +55,7 @@ static void compare_clocks(struct thread *thread, int64_t now) {
     audit->excess_ns = Py_MAX(audit->excess_ns + missed_ns - (int64_t)(TOLERATED_SHARE * (double)used_ns), 0);
     if (audit->excess_ns > TOLERATED_TICKS * tick_ns) {
         audit->excess_ns = 0;
-        start_polling(now);
+        if (may_be_crowded) start_polling(now);
     } else if (!audit->excess_ns && now >= polling_until) {
         audit->missed_ns = 0;
     }
@@ -71,15 +73,15 @@ static void sample_recent_work(struct thread *thread, int64_t weight_ns) {
     if (is_at_work(thread) || activity_or_state_of(thread->tid) == ACTIVITY_RUNNABLE) log_cpu_sample(thread, weight_ns);
 }
 
-int64_t poll_missed_threads(int64_t now) {
+int64_t poll_missed_threads(int64_t now, bool may_be_crowded) {
     int active = 0;
     samples_twice = now < twice_until;
-    for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
-        if (!thread->tid || !thread->state || thread->is_profiler || now - thread->active_at > POLLING_NS) continue;
+    FOR_EACH_THREAD(thread) {
+        if (!thread->state || now - thread->active_at > POLLING_NS) continue;
         active++;
         if (now < polling_until) update_cpu_clock(thread, now);
         if (samples_twice) sample_recent_work(thread, interval_ns);
-        if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now);
+        if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now, may_be_crowded);
         if (now < polling_until) sample_missed_time(thread);
     }
     interval_ns = POLL_NS * (1 + active / THREADS_PER_POLL);

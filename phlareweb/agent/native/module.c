@@ -1,88 +1,169 @@
 /* The module `phlareweb.agent._native`. `_native.pyi` documents its functions. */
-#include "native.h"
+#include "calls.h"
+#include "cpu.h"
+#include "crowding.h"
+#include "definitions.h"
+#include "exceptions.h"
+#include "locks.h"
+#include "memory.h"
+#include "queries.h"
+#include "scheduler.h"
+#include "stacks.h"
+#include "stalls.h"
+#include "tasks.h"
 
 #include <pthread.h>
 
 #define FUNCTION(name) static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)), \
                                                   PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
 
+static PyObject *ensure_started, *reattach;
+static atomic_bool is_abandoned;
+
 /* Runs for every fork, also where a C program forks without telling Python. The child records after `start`. */
 static void reset_after_fork(void) {
-    is_recording = false;
+    system_reset();
     log_reset_after_fork();
     threads_reset_after_fork();
     memory_reset();
-    stalls_stop();
-    termination_reset();
+    stalls_reset();
+    is_abandoned = sampling_thread.exists = task_thread.exists = false;
+}
+
+static bool call_back(PyObject *function) {
+    Py_XDECREF(PyObject_CallNoArgs(function));
+    return ignore_error();
+}
+
+static int reattach_if_abandoned(void *Py_UNUSED(argument)) {
+    if (!is_abandoned || !is_in_profiled_interpreter()) return 0;
+    is_abandoned = false;
+    return !is_recording || call_back(reattach) ? 0 : -1;
+}
+
+/* Starting another uploader takes Python code, so it is left to the main thread or the next call. */
+static void on_abandoned(void) {
+    if (!atomic_exchange(&is_abandoned, true) && Py_IsInitialized()) Py_AddPendingCall(reattach_if_abandoned, NULL);
 }
 
 static PyObject *none_or_os_error(bool succeeded) {
     return succeeded ? Py_NewRef(Py_None) : PyErr_SetFromErrno(PyExc_OSError);
 }
 
-/* Returns the log and starts a new one. Releases the lock, which the caller has taken. */
-static PyObject *take_log(void) {
-    size_t size;
-    const char *log = log_swap(&size);
-    log_unlock();
-    return PyBytes_FromStringAndSize(log, (Py_ssize_t)size);
-}
-
 FUNCTION(open) {
     static bool has_fork_handler;
-    struct layout l;
-    PyObject *labels, *span;
-    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+    struct layout l = {0};
+    PyObject *labels, *span, *call;
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
                           &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
-                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span))
+                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call))
         return NULL;
-    fingerprint_open(&l);
-    stalls_open(&l);
+    if (is_recording || (profiled_interpreter && !is_in_profiled_interpreter()))
+        return PyErr_Format(PyExc_OSError, "another interpreter of this process uses it");
+    system_reset();
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
-    return none_or_os_error(has_fork_handler && log_open() && threads_open() && meters_open(labels) &&
-                            stacks_open(&l, labels, span));
+    return none_or_os_error(has_fork_handler && definitions_open() && stacks_open() &&
+                            threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call));
+}
+
+FUNCTION(measure_layout) {
+    PyObject *generator, *first_argument, *frame;
+    if (!PyArg_ParseTuple(arguments, "OOO", &generator, &first_argument, &frame)) return NULL;
+    return PyBool_FromLong(measure_layout(generator, first_argument, frame));
 }
 
 FUNCTION(probe) {
     PyThreadState *state = PyThreadState_Get();
     log_lock();
-    stacks_reset();
-    struct event *event = log_stack(EVENT_WALL, current_tid(), state, MAX_FRAMES);
+    struct event *event = log_stack(EVENT_WALL, current_tid(), state, READ_SAFELY);
     if (event) event->detail = holds_gil(state) && native_id_of(state) != 0;
-    return take_log();
+    log_unlock();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(define) {
+    PyObject *bytes;
+    return PyArg_ParseTuple(arguments, "S", &bytes) ? PyLong_FromUnsignedLong(define(bytes)) : NULL;
+}
+
+FUNCTION(describe) {
+    unsigned kind, id;
+    PyObject *object;
+    if (!PyArg_ParseTuple(arguments, "IOI", &kind, &object, &id)) return NULL;
+    if (kind < OBJECT_KINDS) describe(kind, object, id);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(add_renderer) {
+    add_renderer(arguments);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(hook_calls) {
+    PyObject *labels, *statements, *merge, *encode, *awaiting, *start, *attach;
+    if (!PyArg_ParseTuple(arguments, "O!O!OOOOO", &PyDict_Type, &labels, &PyDict_Type, &statements, &merge, &encode,
+                          &awaiting, &start, &attach))
+        return NULL;
+    ensure_started = Py_NewRef(start);
+    reattach = Py_NewRef(attach);
+    return calls_open(labels, merge, encode) && queries_open(statements, awaiting) ? Py_NewRef(Py_None) : NULL;
+}
+
+FUNCTION(open_log) {
+    log_lock();
+    int file = log_open(), error = errno;
+    stacks_reset();
+    memory_reset();
+    FOR_EACH_THREAD(thread) thread->wall.is_logged = false;
+    struct event *event = log_append(EVENT_INTERVAL, 0, 0);
+    if (event) event->value = read_clock(CLOCK_MONOTONIC);
+    log_unlock();
+    errno = error;
+    return file < 0 ? none_or_os_error(false) : PyLong_FromLong(file);
 }
 
 static void stop_recording(void) {
+    bool was_recording = atomic_exchange(&is_recording, false);
+    join_hidden_thread(&sampling_thread);
+    if (task_thread.exists) {
+        Py_BEGIN_ALLOW_THREADS
+        join_hidden_thread(&task_thread);
+        Py_END_ALLOW_THREADS
+    }
+    stalls_reset();
     log_lock();
-    is_recording = false;
+    if (was_recording) end_interval();
     threads_stop();
+    log_unlock(); /* publishes the last events */
+    log_lock();
+    log_close();
     log_unlock();
-    wall_stop();
-    stalls_stop();
-    request_flush();
 }
 
 FUNCTION(start) {
     long long cpu_period_ns, wall_period_ns;
     if (!PyArg_ParseTuple(arguments, "LL", &cpu_period_ns, &wall_period_ns)) return NULL;
-    seed_random();
-    reset_event_budgets();
     log_lock();
-    stacks_reset();
     threads_start();
     is_recording = cpu_start(cpu_period_ns);
     log_unlock();
-    if (!is_recording) return none_or_os_error(false);
-    register_this_thread(false);
-    if (!this_thread || !this_thread->has_timer || !wall_start(wall_period_ns)) {
+    struct thread *thread = register_this_thread(false);
+    if (!thread || !thread->timer.exists || !scheduler_start(wall_period_ns, on_abandoned)) {
         none_or_os_error(false);
         stop_recording();
         return NULL;
     }
-    if (current_tid() != getpid()) unblock_timer_signal(); /* started by a request in one of a server's threads */
+    log_lock();
     register_python_threads();
-    hook_sigterm();
+    log_unlock();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(flush) {
+    log_lock();
+    if (is_recording) end_interval();
+    log_unlock();
     return Py_NewRef(Py_None);
 }
 
@@ -91,45 +172,47 @@ FUNCTION(stop) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(drain) {
-    register_python_threads();
-    reset_event_budgets();
-    log_lock();
-    if (is_recording) log_cpu_times();
-    stacks_expire();
-    return take_log();
-}
+FUNCTION(count_threads) { return PyLong_FromLong(sampling_thread.exists + task_thread.exists); }
 
 FUNCTION(register_thread) {
-    if (is_recording && !this_thread) {
-        register_this_thread(false);
-        unblock_timer_signal();
-    }
-    return Py_NewRef(is_recording ? Py_True : Py_False);
+    register_this_thread(false);
+    return PyBool_FromLong(is_recording);
 }
 
-FUNCTION(enter_call) { return switch_labels(arguments, true); }
-
-FUNCTION(leave_call) { return switch_labels(arguments, false); }
-
-FUNCTION(run_metered) {
-    PyObject *labels, *function;
-    if (!PyArg_ParseTuple(arguments, "OO", &labels, &function)) return NULL;
-    switch_meter((uintptr_t)labels);
-    PyObject *result = PyObject_CallNoArgs(function);
-    switch_meter(0);
-    return result;
+FUNCTION(name_thread) {
+    int tid;
+    PyObject *name;
+    if (!PyArg_ParseTuple(arguments, "iU", &tid, &name)) return NULL;
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    if (log_string(EVENT_NAME, (uintptr_t)name)) log_append(EVENT_THREAD_NAME, tid, 0);
+    log_unlock();
+    return Py_NewRef(Py_None);
 }
 
-FUNCTION(stack_fingerprint) {
-    return is_recording ? PyLong_FromUnsignedLongLong(stack_fingerprint()) : Py_NewRef(Py_None);
+FUNCTION(begin_call) {
+    if (reattach_if_abandoned(NULL) < 0 || (!is_recording && !call_back(ensure_started))) return NULL;
+    return begin_call(arguments);
 }
+
+static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
+    if (count < 1 || count > 3) return PyErr_Format(PyExc_TypeError, "count_query takes 1 to 3 arguments");
+    int64_t start_ns = PyLong_AsLongLong(arguments[0]);
+    PyObject *statement = count > 1 ? arguments[1] : Py_None, *suspended = count > 2 ? arguments[2] : Py_None;
+    return !PyErr_Occurred() && count_query(start_ns, statement, suspended) ? Py_NewRef(Py_None) : NULL;
+}
+
+FUNCTION(call_site) { return PyLong_FromUnsignedLong(calling_site()); }
 
 FUNCTION(watch_loop) {
+    PyObject *loop, *is_running;
     long long period_ns;
     int is_in_callback;
-    if (!PyArg_ParseTuple(arguments, "Lp", &period_ns, &is_in_callback)) return NULL;
-    return PyBool_FromLong(watch_loop(period_ns, is_in_callback));
+    if (!PyArg_ParseTuple(arguments, "OOLp", &loop, &is_running, &period_ns, &is_in_callback)) return NULL;
+    if (!is_recording) return Py_NewRef(Py_None);
+    watch_loop(loop, is_running == Py_None ? NULL : is_running, period_ns, is_in_callback);
+    if (!atomic_exchange(&is_polling_loops, true)) wake_hidden_thread(&sampling_thread);
+    return Py_NewRef(Py_None);
 }
 
 FUNCTION(unwatch_loop) {
@@ -139,23 +222,21 @@ FUNCTION(unwatch_loop) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(wait) {
-    double seconds = PyFloat_AsDouble(arguments);
-    if (PyErr_Occurred()) return NULL;
-    if (!is_in_profiler) register_this_thread(true);
-    PyThreadState *state = PyEval_SaveThread();
-    bool is_terminating = wait_for_flush((int64_t)(seconds * SECOND));
-    PyEval_RestoreThread(state);
-    return PyBool_FromLong(is_terminating);
+FUNCTION(watch_tasks) {
+    long long period_ns;
+    PyObject *type, *tasks, *greenlets;
+    if (!PyArg_ParseTuple(arguments, "LOOO", &period_ns, &type, &tasks, &greenlets)) return NULL;
+    return watch_tasks(period_ns, type, tasks, greenlets) ? Py_NewRef(Py_None) : NULL;
 }
 
-FUNCTION(terminate) {
-    terminate_now();
-    return Py_NewRef(Py_None);
+FUNCTION(hook_task_names) {
+    PyObject *type, *on_rename;
+    if (!PyArg_ParseTuple(arguments, "O!O", &PyType_Type, &type, &on_rename)) return NULL;
+    return PyBool_FromLong(hook_task_names(type, on_rename));
 }
 
-FUNCTION(set_exiting) {
-    set_exiting();
+FUNCTION(ignore_sigterm) {
+    signal(SIGTERM, SIG_IGN);
     return Py_NewRef(Py_None);
 }
 
@@ -168,16 +249,12 @@ FUNCTION(yield_signal) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(hook_sigterm) {
-    hook_sigterm();
-    return Py_NewRef(Py_None);
-}
-
 FUNCTION(hook_locks) {
-    PyObject *lock, *rlock, *ignored;
-    if (!PyArg_ParseTuple(arguments, "O!O!O!", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored))
+    PyObject *lock, *rlock, *ignored, *site;
+    if (!PyArg_ParseTuple(arguments, "O!O!O!O", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored,
+                          &site))
         return NULL;
-    return PyBool_FromLong(hook_locks(lock, rlock, ignored));
+    return PyBool_FromLong(hook_locks(lock, rlock, ignored, site));
 }
 
 FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
@@ -202,25 +279,31 @@ FUNCTION(on_raise) {
     return Py_NewRef(Py_None);
 }
 
-#define METHOD(name, flags) {#name, py_##name, flags, NULL}
+#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))py_##name, flags, NULL}
 static PyMethodDef methods[] = {
     METHOD(open, METH_VARARGS),
+    METHOD(measure_layout, METH_VARARGS),
     METHOD(probe, METH_NOARGS),
+    METHOD(define, METH_VARARGS),
+    METHOD(describe, METH_VARARGS),
+    METHOD(add_renderer, METH_O),
+    METHOD(hook_calls, METH_VARARGS),
+    METHOD(open_log, METH_NOARGS),
     METHOD(start, METH_VARARGS),
+    METHOD(flush, METH_NOARGS),
     METHOD(stop, METH_NOARGS),
-    METHOD(drain, METH_NOARGS),
+    METHOD(count_threads, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
-    METHOD(enter_call, METH_O),
-    METHOD(leave_call, METH_O),
-    METHOD(run_metered, METH_VARARGS),
-    METHOD(stack_fingerprint, METH_NOARGS),
+    METHOD(name_thread, METH_VARARGS),
+    METHOD(begin_call, METH_O),
+    METHOD(count_query, METH_FASTCALL),
+    METHOD(call_site, METH_NOARGS),
     METHOD(watch_loop, METH_VARARGS),
     METHOD(unwatch_loop, METH_O),
-    METHOD(wait, METH_O),
-    METHOD(terminate, METH_NOARGS),
-    METHOD(set_exiting, METH_NOARGS),
+    METHOD(watch_tasks, METH_VARARGS),
+    METHOD(hook_task_names, METH_VARARGS),
+    METHOD(ignore_sigterm, METH_NOARGS),
     METHOD(yield_signal, METH_O),
-    METHOD(hook_sigterm, METH_NOARGS),
     METHOD(hook_locks, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),
     METHOD(hook_numpy, METH_O),
@@ -229,7 +312,6 @@ static PyMethodDef methods[] = {
     {NULL, NULL, 0, NULL},
 };
 
-static struct PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "phlareweb.agent._native", .m_size = -1,
-                                        .m_methods = methods};
+static struct PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "phlareweb.agent._native", .m_methods = methods};
 
-__attribute__((visibility("default"))) PyObject *PyInit__native(void) { return PyModule_Create(&definition); }
+__attribute__((visibility("default"))) PyObject *PyInit__native(void) { return PyModuleDef_Init(&definition); }

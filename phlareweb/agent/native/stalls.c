@@ -1,12 +1,12 @@
-/* Event-loop stalls: a watchdog thread samples the stack of each callback that it sees twice in a row.
+/* Event-loop stalls: the sampling thread samples the stack of each callback that it sees twice in a row.
  *
  * asyncio and uvloop run every callback inside `Context.run`, and CPython counts a thread's context switches. While
  * that counter stands still and a context is entered, the loop is in one and the same callback. So the loop itself does
  * no work for this, and a loop that is saturated with short callbacks is not mistaken for a blocked one.
  */
-#include "native.h"
+#include "stalls.h"
 
-#include <pthread.h>
+#include "stacks.h"
 
 #define MAX_LOOPS 256
 
@@ -22,9 +22,11 @@ static struct loop {
     /* Written with the GIL. */
     _Atomic pid_t tid; /* 0: the slot is free */
     PyThreadState *state;
+    PyObject *object, *is_running;
+    atomic_bool has_stopped;
     uintptr_t idle_context; /* the thread's context between callbacks */
 
-    /* The watchdog's own record of the running callback. */
+    /* The sampling thread's record of the running callback. */
     struct callback {
         pid_t tid;
         uint64_t version;
@@ -34,14 +36,15 @@ static struct loop {
 } loops[MAX_LOOPS];
 static atomic_int loop_slots; /* slots in use are below this index */
 
-static atomic_int run; /* changes to stop the thread */
-static bool has_watchdog;
-static int64_t period_ns;
-static int context_offset;
+atomic_bool is_polling_loops;
+
+static _Atomic int64_t period_ns;
+static int64_t polled_at;
 
 static struct context_state read_context(PyThreadState *state) {
     struct context_state found;
-    return read_memory((uintptr_t)state + context_offset, &found, sizeof found) ? found : (struct context_state){0, 0};
+    bool is_read = read_memory((uintptr_t)state + layout.thread_context, &found, sizeof found);
+    return is_read ? found : (struct context_state){0, 0};
 }
 
 static bool is_in_callback(const struct loop *loop, uintptr_t context) {
@@ -69,11 +72,11 @@ static void log_stall(struct loop *loop, enum thread_activity activity) {
     enum stall_cause cause = activity == ACTIVITY_WAITS_FOR_GIL ? CAUSE_GIL : CAUSE_CODE;
     if (collecting == loop->state || (collecting && cause == CAUSE_GIL)) cause = CAUSE_GARBAGE_COLLECTION;
     log_lock();
-    struct event *event = is_recording ? log_stack(EVENT_STALL, callback->tid, loop->state, MAX_FRAMES) : NULL;
+    struct event *event = log_stack(EVENT_STALL, callback->tid, loop->state, READ_SAFELY);
     /* If the callback has ended meanwhile, the stack is another callback's and gets no time. */
     if (event && read_context(loop->state).version == callback->version) {
         event->value = callback->blocked_ns - callback->logged_ns;
-        event->count = (int64_t)callback->version;
+        event->reference = callback->version;
         event->detail = cause;
         callback->logged_ns = callback->blocked_ns;
     }
@@ -101,16 +104,23 @@ static void poll_loop(struct loop *loop, pid_t tid) {
     if (loop->callback.blocked_ns > loop->callback.logged_ns) log_stall(loop, activity);
 }
 
-static void *poll_until_stopped(void *argument) {
-    int this_run = (int)(intptr_t)argument;
-    pthread_setname_np(pthread_self(), "phlare-stalls");
-    register_this_thread(true);
-    while (futex_wait(&run, this_run, period_ns), run == this_run)
+bool has_loops(void) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
+        if (loop->tid) return true;
+    return false;
+}
+
+int64_t poll_loops(int64_t now) {
+    if (now - polled_at >= period_ns) {
+        polled_at = now;
         for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
             pid_t tid = loop->tid;
-            if (tid) poll_loop(loop, tid);
+            if (tid && !loop->has_stopped) poll_loop(loop, tid);
         }
-    return NULL;
+        is_polling_loops = false; /* first, so that a loop that starts meanwhile is not missed */
+    }
+    if (has_loops()) is_polling_loops = true;
+    return is_polling_loops ? polled_at + period_ns : now + NEVER;
 }
 
 static struct loop *find_loop(pid_t tid) {
@@ -119,13 +129,10 @@ static struct loop *find_loop(pid_t tid) {
     return NULL;
 }
 
-void stalls_open(const struct layout *offsets) { context_offset = offsets->thread_context; }
-
-bool watch_loop(int64_t poll_period_ns, bool is_caller_in_callback) {
-    if (!is_recording) return false;
+void watch_loop(PyObject *object, PyObject *is_running, int64_t poll_period_ns, bool is_caller_in_callback) {
     struct loop *loop = find_loop(current_tid());
     if (!loop && !(loop = find_loop(0))) {
-        if (loop_slots == MAX_LOOPS) return has_watchdog;
+        if (loop_slots == MAX_LOOPS) return;
         (loop = &loops[loop_slots])->tid = 0;
         loop_slots++;
     }
@@ -133,9 +140,11 @@ bool watch_loop(int64_t poll_period_ns, bool is_caller_in_callback) {
     uintptr_t context = read_context(loop->state).context;
     if (is_caller_in_callback && context) read_memory(context + CONTEXT_PREVIOUS, &context, sizeof context);
     loop->idle_context = context;
-    loop->tid = current_tid();
+    loop->object = object;
+    loop->is_running = is_running;
+    loop->has_stopped = false;
     period_ns = poll_period_ns;
-    return has_watchdog = has_watchdog || start_hidden_thread(poll_until_stopped, ++run);
+    loop->tid = current_tid();
 }
 
 void unwatch_loop(pid_t tid) {
@@ -143,9 +152,26 @@ void unwatch_loop(pid_t tid) {
     if (loop) loop->tid = 0;
 }
 
-void stalls_stop(void) {
-    loop_slots = 0;
-    has_watchdog = false;
-    run++;
-    futex_wake(&run);
+void check_loops(void) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
+        if (!loop->tid || !loop->is_running) continue;
+        PyObject *result = PyObject_CallNoArgs(loop->is_running);
+        loop->has_stopped = result != Py_True;
+        Py_XDECREF(result);
+        PyErr_Clear();
+    }
 }
+
+bool runs_loop(PyThreadState *state) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
+        if (loop->tid && loop->state == state) return true;
+    return false;
+}
+
+bool is_running_loop(PyObject *object) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
+        if (loop->tid && loop->object == object && !loop->has_stopped) return true;
+    return false;
+}
+
+void stalls_reset(void) { loop_slots = 0; }

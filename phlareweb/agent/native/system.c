@@ -1,9 +1,17 @@
-/* Clocks, random numbers, futexes and mappings. All functions are async-signal-safe. */
-#include "native.h"
+/* The operating system. All functions are async-signal-safe, except those that start and join threads. */
+#include "system.h"
 
-#include <linux/futex.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
+
+/* From <linux/futex.h>, which musl does not ship. */
+enum { FUTEX_WAIT_PRIVATE = 128, FUTEX_WAKE_PRIVATE = 129 };
+
+pid_t process_id;
 
 static _Atomic uint64_t random_state;
 
@@ -14,7 +22,10 @@ int64_t read_clock(clockid_t clock) {
 
 pid_t current_tid(void) { return (pid_t)syscall(SYS_gettid); }
 
-void seed_random(void) { random_state = (uint64_t)read_clock(CLOCK_MONOTONIC); }
+void system_reset(void) {
+    process_id = getpid();
+    random_state = (uint64_t)read_clock(CLOCK_MONOTONIC);
+}
 
 /* SplitMix64. Two threads that race get the same number, which is harmless. */
 double random_fraction(void) {
@@ -28,12 +39,7 @@ double random_fraction(void) {
 /* Rounds up or down so that the expected result is `value`. */
 int64_t round_randomly(double value) { return (int64_t)(value + random_fraction()); }
 
-void futex_wait(atomic_int *word, int expected, int64_t timeout_ns) {
-    struct timespec timeout = {timeout_ns / SECOND, timeout_ns % SECOND};
-    syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, expected, &timeout, NULL, 0);
-}
-
-void futex_wake(atomic_int *word) { syscall(SYS_futex, word, FUTEX_WAKE_PRIVATE, INT_MAX, NULL, NULL, 0); }
+int64_t jittered(int64_t mean) { return (int64_t)((double)mean * (0.5 + random_fraction())); }
 
 void *map_zeroed(size_t size) {
     void *mapping = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -44,4 +50,61 @@ void *map_zeroed(size_t size) {
 
 void reset_to_zero(void *mapping, size_t size) {
     if (madvise(mapping, size, MADV_DONTNEED) != 0) memset(mapping, 0, size); /* fails after mlockall */
+}
+
+bool read_memory(uintptr_t address, void *target, size_t size) {
+    struct iovec local = {target, size}, remote = {(void *)address, size};
+    return process_vm_readv(process_id, &local, 1, &remote, 1, 0) == (ssize_t)size;
+}
+
+uintptr_t read_word(uintptr_t address) {
+    uintptr_t word;
+    return read_memory(address, &word, sizeof word) ? word : 0;
+}
+
+bool write_memory(void *address, const void *source, size_t size) {
+    struct iovec local = {(void *)source, size}, remote = {address, size};
+    return process_vm_writev(process_id, &local, 1, &remote, 1, 0) == (ssize_t)size;
+}
+
+bool read_thread_file(pid_t tid, const char *name, char *text, size_t size) {
+    char path[48] = "/proc/self/task/", *end = path + strlen(path);
+    for (pid_t rest = tid; rest; rest /= 10) end++;
+    strcpy(end, name);
+    for (pid_t rest = tid; rest; rest /= 10) *--end = (char)('0' + rest % 10);
+    /* libc's wrappers are cancellation points: pthread_cancel would end this thread while it holds the lock. */
+    int file = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
+    if (file < 0) return false;
+    bool has_text = syscall(SYS_read, file, text, size) > 0;
+    syscall(SYS_close, file);
+    return has_text;
+}
+
+bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *)) {
+    sigset_t all, previous;
+    sigfillset(&all);
+    thread->is_stopping = false;
+    pthread_sigmask(SIG_SETMASK, &all, &previous);
+    int error = pthread_create(&thread->handle, NULL, function, NULL);
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    return thread->exists = (errno = error) == 0;
+}
+
+bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns) {
+    struct timespec timeout = {duration_ns / SECOND, duration_ns % SECOND};
+    if (duration_ns > 0) syscall(SYS_futex, &thread->is_woken, FUTEX_WAIT_PRIVATE, 0, &timeout, NULL, 0);
+    thread->is_woken = false;
+    return !thread->is_stopping;
+}
+
+void wake_hidden_thread(struct hidden_thread *thread) {
+    thread->is_woken = true;
+    syscall(SYS_futex, &thread->is_woken, FUTEX_WAKE_PRIVATE, 1, NULL, NULL, 0);
+}
+
+void join_hidden_thread(struct hidden_thread *thread) {
+    if (!thread->exists || atomic_exchange(&thread->is_stopping, true)) return;
+    wake_hidden_thread(thread);
+    pthread_join(thread->handle, NULL);
+    thread->exists = false;
 }

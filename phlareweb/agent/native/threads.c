@@ -1,21 +1,29 @@
 /* The table of the process's threads, and the CPU time that the kernel counted for each. */
-#include "native.h"
+#include "threads.h"
+
+#include "interpreter.h"
+#include "log.h"
 
 #include <dirent.h>
-#include <dlfcn.h>
 #include <pthread.h>
-#include <signal.h>
 
 struct thread *threads;
 int thread_slots;
-THREAD_LOCAL struct thread *this_thread;
 
+static THREAD_LOCAL struct { struct thread *thread; unsigned table; } registration;
+static atomic_uint table = 1; /* changes when all threads are removed */
+static void (*before_exit)(struct thread *);
 static pthread_key_t exit_key;
 static int64_t explained_ns;            /* the process's CPU time before the start, plus that of registered threads */
 static int64_t reported_unexplained_ns;
 
-/* The kernel's encoding of a thread's CPU clock. pthread_getcpuclockid is undefined for a thread that has ended. */
-clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
+struct thread *this_thread(void) { return registration.table == table ? registration.thread : NULL; }
+
+static void start_cpu_timer(struct thread *thread) {
+    thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
+    thread->audit = (struct tick_audit){.cpu_ns = thread->cpu_ns, .ticked_ns = thread->ticked_ns};
+    start_timer(&thread->timer, thread->tid, (int)(thread - threads));
+}
 
 static struct thread *find_thread(pid_t tid) {
     for (int slot = 0; slot < thread_slots; slot++)
@@ -33,7 +41,7 @@ static struct thread *add_thread(pid_t tid) {
         if (thread_slots == MAX_THREADS) return NULL;
         thread = &threads[thread_slots++];
     }
-    *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .wall_at = now, .stride = 1};
+    *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .wall.at = now, .stride = 1};
     start_cpu_timer(thread);
     return thread;
 }
@@ -49,19 +57,64 @@ bool update_cpu_clock(struct thread *thread, int64_t now) {
     return used_ns >= 0;
 }
 
-static void log_cpu_time(struct thread *thread, bool has_ended) {
-    if (thread->is_profiler || !(thread->unreported_ns || has_ended)) return;
-    log_metered_times(thread);
+static void charge_meter(struct meter *meter, int64_t cpu_ns) {
+    /* The last reading of an ended thread's clock may be older than its last switch. */
+    if (meter->is_running) meter->used_ns += Py_MAX(cpu_ns - meter->since_ns, 0);
+    meter->since_ns = cpu_ns;
+}
+
+int64_t take_metered_time(struct thread *thread) {
+    int64_t used_ns = thread->meter.used_ns;
+    thread->meter.used_ns = 0;
+    thread->unreported_ns -= used_ns;
+    return used_ns;
+}
+
+void log_metered_time(struct thread *thread) {
+    if (!thread->meter.used_ns) return;
+    struct event *event = log_append(EVENT_METER, thread->tid, 0);
+    if (event) {
+        event->call.id = thread->meter.call;
+        event->count = take_metered_time(thread);
+    }
+    thread->meter.used_ns = 0;
+}
+
+void switch_meter(struct thread *thread, uint64_t call) {
+    struct meter *meter = &thread->meter;
+    if (call == (meter->is_running ? meter->call : 0)) return;
+    charge_meter(meter, read_clock(CLOCK_THREAD_CPUTIME_ID));
+    if (call && call != meter->call) {
+        log_metered_time(thread);
+        meter->call = call;
+    }
+    meter->is_running = call != 0;
+}
+
+void log_repeated_wall_time(struct thread *thread, int64_t cycle) {
+    struct event *event = thread->wall.repeats ? log_append(EVENT_WALL_AGAIN, thread->tid, 0) : NULL;
+    if (!event) return;
+    event->value = thread->wall.repeated_ns;
+    event->count = thread->wall.repeats;
+    event->reference = (uint64_t)cycle;
+    thread->wall.repeated_ns = thread->wall.repeats = 0;
+}
+
+static void log_times(struct thread *thread, bool has_ended) {
+    log_repeated_wall_time(thread, 0);
+    charge_meter(&thread->meter, thread->cpu_ns);
+    log_metered_time(thread);
+    if (thread->unreported_ns <= 0 && !has_ended) return;
     struct event *event = log_append(EVENT_CPU_TIME, thread->tid, 0);
     if (!event) return;
-    event->value = thread->unreported_ns;
+    event->value = Py_MAX(thread->unreported_ns, 0);
     event->detail = has_ended;
     thread->unreported_ns = 0;
 }
 
 static void remove_thread(struct thread *thread) {
-    stop_cpu_timer(thread);
-    log_cpu_time(thread, true);
+    stop_timer(&thread->timer);
+    if (!thread->is_profiler) log_times(thread, true);
     thread->tid = 0;
 }
 
@@ -71,10 +124,10 @@ static void on_thread_exit(void *unused) {
     struct thread *thread = find_thread(current_tid());
     if (thread) {
         update_cpu_clock(thread, 0);
-        record_final_core_waits(thread);
+        before_exit(thread);
         remove_thread(thread);
     }
-    this_thread = NULL;
+    registration.thread = NULL;
     log_unlock();
 }
 
@@ -87,43 +140,34 @@ bool has_thread_state(struct thread *thread) {
     return thread->tid && thread->state && !thread->is_profiler && native_id_of(thread->state) == thread->state_owner;
 }
 
-void register_this_thread(bool is_profiler) {
+struct thread *register_this_thread(bool is_profiler) {
+    struct thread *thread = this_thread();
+    if (thread || !is_recording) return thread;
     log_lock();
-    struct thread *thread = this_thread = is_recording ? add_thread(current_tid()) : NULL;
-    if (thread) {
+    if (is_recording && (thread = add_thread(current_tid()))) {
         set_thread_state(thread, PyGILState_GetThisThreadState());
         thread->is_profiler = is_profiler;
-        if (is_profiler) stop_cpu_timer(thread);
+        if (is_profiler) stop_timer(&thread->timer);
+        registration.thread = thread;
+        registration.table = table;
     }
     log_unlock();
-    is_in_profiler = is_profiler;
     pthread_setspecific(exit_key, &exit_key);
-}
-
-bool start_hidden_thread(void *(*function)(void *), int argument) {
-    pthread_t thread;
-    sigset_t all, previous;
-    sigfillset(&all); /* the program's signals must go to the program's threads */
-    pthread_sigmask(SIG_SETMASK, &all, &previous);
-    int error = pthread_create(&thread, NULL, function, (void *)(intptr_t)argument);
-    pthread_sigmask(SIG_SETMASK, &previous, NULL);
-    if (error == 0) pthread_detach(thread);
-    return (errno = error) == 0;
+    if (!is_profiler && current_tid() != process_id) unblock_timer_signal();
+    return thread;
 }
 
 /* Finds the threads that ran Python code before the start, and those that `threading` did not start. */
 void register_python_threads(void) {
-    PyThreadState *(*first)(PyInterpreterState *) = dlsym(RTLD_DEFAULT, "PyInterpreterState_ThreadHead");
-    PyThreadState *(*next)(PyThreadState *) = dlsym(RTLD_DEFAULT, "PyThreadState_Next");
-    if (!first || !next) return;
-    log_lock();
-    for (PyThreadState *state = first(PyInterpreterState_Get()); state && is_recording; state = next(state)) {
+    PyThreadState *state = Py_IsInitialized() ? python.first_thread(profiled_interpreter) : NULL;
+    for (int steps = 0; state && steps < MAX_THREADS; steps++) {
+        pid_t tid = (pid_t)native_id_of(state);
+        struct thread *thread = find_thread(tid);
         /* Until a new thread runs, its state has the id of the thread that created it. */
-        pid_t tid = is_running_python(state) ? (pid_t)native_id_of(state) : 0;
-        struct thread *thread = tid ? add_thread(tid) : NULL;
-        if (thread) set_thread_state(thread, state);
+        if (tid > 0 && !(thread && thread->state == state) && is_running_python(state) && (thread = add_thread(tid)))
+            set_thread_state(thread, state);
+        state = (PyThreadState *)read_word((uintptr_t)state + THREAD_NEXT);
     }
-    log_unlock();
 }
 
 void register_unknown_threads(void) {
@@ -138,10 +182,11 @@ void register_unknown_threads(void) {
     closedir(tasks);
 }
 
-void restart_cpu_timers(void) {
-    for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
-        stop_cpu_timer(thread);
-        if (thread->tid && !thread->is_profiler) start_cpu_timer(thread);
+void keep_timer_signal(int wanted_by_program) {
+    if (!move_timer_signal(wanted_by_program)) return;
+    FOR_EACH_THREAD(thread) {
+        stop_timer(&thread->timer);
+        start_cpu_timer(thread);
     }
 }
 
@@ -151,10 +196,9 @@ int64_t update_cpu_clocks(int64_t now) {
     return read_clock(CLOCK_PROCESS_CPUTIME_ID) - explained_ns;
 }
 
-void log_cpu_times(void) {
+void log_thread_times(void) {
     int64_t unexplained_ns = update_cpu_clocks(read_clock(CLOCK_MONOTONIC));
-    for (struct thread *thread = threads; thread < threads + thread_slots; thread++)
-        if (thread->tid) log_cpu_time(thread, false);
+    FOR_EACH_THREAD(thread) log_times(thread, false);
     /* The clocks are not read at one instant, so a small difference means nothing. */
     if (unexplained_ns - reported_unexplained_ns < MILLISECOND) return;
     struct event *event = log_append(EVENT_CPU_TIME, 0, 0);
@@ -163,7 +207,8 @@ void log_cpu_times(void) {
     reported_unexplained_ns = unexplained_ns;
 }
 
-bool threads_open(void) {
+bool threads_open(void (*on_exit)(struct thread *)) {
+    before_exit = on_exit;
     if (threads) return true;
     return (errno = pthread_key_create(&exit_key, on_thread_exit)) == 0 &&
            (threads = map_zeroed(MAX_THREADS * sizeof *threads));
@@ -176,14 +221,15 @@ void threads_start(void) {
 
 void threads_stop(void) {
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
-        stop_cpu_timer(thread);
+        stop_timer(&thread->timer);
         thread->tid = 0;
     }
     thread_slots = 0;
+    table++;
 }
 
 /* A child inherits neither threads nor timers. */
 void threads_reset_after_fork(void) {
     thread_slots = 0;
-    this_thread = NULL;
+    table++;
 }

@@ -69,14 +69,14 @@ def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
         assert shown[route] >= 0.9 * seconds
 
 
-def test_a_sample_is_labelled_if_and_only_if_it_is_metered() -> None:
-    done = run([sys.executable, "label_switches.py"])
+def test_a_sample_is_labelled_if_and_only_if_it_is_metered(receiver: ProfileReceiver) -> None:
+    done = run([sys.executable, "label_switches.py", receiver.url])
 
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout).keys() == {"labelled=True metered=True", "labelled=False metered=False"}
 
 
-def test_a_route_with_more_calls_than_are_metered_has_the_cpu_time_that_it_measured(receiver: ProfileReceiver) -> None:
+def test_a_frequent_route_has_the_cpu_time_that_it_measured(receiver: ProfileReceiver) -> None:
     calls, seconds = json.loads(receiver.profile([sys.executable, "frequent_requests.py"]).stdout)
     wait_for(lambda: receiver.total("calls") == calls, 30, "all calls arrive")
 

@@ -5,24 +5,22 @@ import sys
 import time
 from collections import Counter
 
-from phlareweb.agent import _native, events
-from phlareweb.agent.labels import NO_LABELS, current
-from phlareweb.agent.layout import LAYOUTS
-from phlareweb.agent.spans import current_span
+from phlareweb import agent
+from phlareweb.agent import _native
+from phlareweb.agent.decoding import events
+from phlareweb.agent.decoding.ring import RingReader
 
-CALLS_PER_DRAIN = 50  # few enough that each is metered
-route, decoder, samples = NO_LABELS.extended((("route", "/cart"),)), events.EventDecoder(), Counter()
-
-_native.open(LAYOUTS[sys.version_info[:2]], current, current_span)
-_native.start(10**6, 10**9)
-while time.thread_time() < 1:
-    for _ in range(CALLS_PER_DRAIN):
-        _native.enter_call(route)
+assert agent.start("switches", sys.argv[1])
+ring, decoder, samples = RingReader(_native.open_log()), events.EventDecoder(), Counter()
+end = time.thread_time() + 1
+while time.thread_time() < end:
+    for _ in range(500):
+        call = _native.begin_call((("route", "/cart"),))
         sorted(range(100))
-        _native.leave_call(NO_LABELS)
+        call.end()
         sorted(range(100))
-    for event in decoder.decode(_native.drain()):
-        if event.kind == events.CPU and event.weight:
-            samples[f"labelled={event.labels == id(route)} metered={event.value == id(route)}"] += 1
-_native.stop()
+    _native.flush()
+    for event in [event for interval in decoder.decode(ring.read()) for event in interval.events]:
+        if event.kind == events.CPU:
+            samples[f"labelled={event.call > 0} metered={event.reference > 0}"] += 1
 print(json.dumps(samples))

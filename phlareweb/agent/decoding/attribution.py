@@ -2,7 +2,7 @@
 
 The totals are therefore exact, however few samples there are. Samples only determine each stack's share.
 
-A *meter* (``native/meters.c``) measures the CPU time that a thread spends on one route or task. The time of each meter
+A *meter* (``native/calls.c``) measures the CPU time that a thread spends on one route or task. The time of each meter
 is divided among the samples that were taken while that meter was running.
 """
 
@@ -71,6 +71,16 @@ class CallerFinder:
         return candidate.state == CallerState.WAITS or (candidate.state == CallerState.RUNS and self._sleeps[line] < 0)
 
 
+def divide(total: int, weights: Sequence[int]) -> list[int]:
+    """Return whole shares of ``total`` in proportion to the weights. They add up to it, unless all weights are 0."""
+    shares, remaining_weight = [], sum(weights)
+    for weight in weights:
+        shares.append(share := total * weight // remaining_weight if weight else 0)
+        total -= share
+        remaining_weight -= weight
+    return shares
+
+
 class _Account:
     """The unreported samples and CPU time of one thread, or of a pool of threads that share a name."""
 
@@ -96,12 +106,9 @@ class _Account:
         if not sampled:
             labels = with_defaults(meter, (("thread", name or "unnamed"),))
             sampled = {((NOT_SAMPLED,), labels) if name or meter else _UNATTRIBUTED_NATIVE: [1, 0]}
-        remaining_ns, remaining_weight = self.unreported_ns, sum([weight for weight, _ in sampled.values()])
-        for key, (weight, count) in sampled.items():
-            share_ns = remaining_ns * weight // remaining_weight
+        shares = divide(self.unreported_ns, [weight for weight, _ in sampled.values()])
+        for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
             add_sample(samples, key, share_ns, count)
-            remaining_ns -= share_ns
-            remaining_weight -= weight
         self.previous, self.sampled, self.unreported_ns = sampled, {}, 0
 
 

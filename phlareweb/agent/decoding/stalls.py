@@ -6,10 +6,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from phlareweb.agent.delivery.profiles import Samples
-from phlareweb.agent.schemas import GARBAGE_COLLECTION, WAITING_FOR_GIL, SampleKey, add_sample
+from phlareweb.agent.schemas import GARBAGE_COLLECTION, POLLS_PER_THRESHOLD, WAITING_FOR_GIL, SampleKey, add_sample
 
-#: The watchdog polls this many times per threshold.
-POLLS_PER_THRESHOLD = 4
 _IMPORT_FILE = "<frozen importlib._bootstrap>"
 _CALL_LABELS = ("route", "queue")
 

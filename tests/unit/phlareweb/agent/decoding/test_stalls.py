@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from phlareweb.agent.decoding.stalls import StallCause, StallDetector
 from phlareweb.agent.schemas import GARBAGE_COLLECTION, SampleKey
-from phlareweb.agent.stalls import StallCause, StallDetector
 
 ROUTE = (("route", "/cart"),)
 QUERY: SampleKey = ((("query", "shop.py", 3),), ROUTE)

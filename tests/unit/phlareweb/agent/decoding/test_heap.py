@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.delivery.profiles import Samples
-from phlareweb.agent.heap import SampledHeap
-from phlareweb.agent.schemas import OTHER_RESIDENT
 
 LOAD, SAVE = ((("load", "app.py", 1),), ()), ((("save", "app.py", 9),), ())
 
@@ -17,17 +16,20 @@ def test_the_peak_outlives_its_blocks() -> None:
     heap = SampledHeap()
     heap.allocate(1, LOAD, 700, 7)
     heap.allocate(2, SAVE, 200, 1)
-    heap.free(1)
-    heap.free(99)
+    heap.shrink(1, 0, 700)
+    heap.shrink(99, 0, 5)
     heap.allocate(1, SAVE, 100, 1)
 
-    assert heap.in_use(0) == {SAVE: [300, 2]}
-    assert sizes(heap.peak(0)) == {"load": 700, "save": 200}
+    assert heap.in_use() == {SAVE: [300, 2]}
+    assert sizes(heap.peak()) == {"load": 700, "save": 200}
 
 
-def test_resident_memory_beyond_the_blocks_has_its_own_frame() -> None:
+def test_a_block_that_two_stacks_have_grown_shrinks_in_proportion() -> None:
     heap = SampledHeap()
-    heap.allocate(1, LOAD, 700, 1)
+    heap.allocate(1, LOAD, 600, 1)
+    heap.allocate(1, SAVE, 200, 0)
+    heap.shrink(1, 400, 800)
+    assert heap.in_use() == {LOAD: [300, 1], SAVE: [100, 0]}
 
-    assert sizes(heap.in_use(1000)) == sizes(heap.peak(1000)) == {"load": 700, OTHER_RESIDENT[0]: 300}
-    assert sizes(heap.in_use(500)) == {"load": 700}
+    heap.shrink(1, 0, 400)
+    assert heap.in_use() == {}

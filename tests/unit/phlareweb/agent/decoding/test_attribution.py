@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from phlareweb.agent.attribution import (
+from phlareweb.agent.decoding.attribution import (
     MAX_UNSAMPLED_NS,
     UNKNOWN_THREADS,
     CallerFinder,

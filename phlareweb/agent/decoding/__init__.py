@@ -1,0 +1,1 @@
+"""Turns the event log of the C extension into profiles. Runs in the uploader."""

@@ -1,0 +1,220 @@
+"""Builds the profiles of one process from its events."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable
+
+from phlareweb.agent import schemas
+from phlareweb.agent.decoding import events
+from phlareweb.agent.decoding.attribution import CallerFinder, CpuAttribution, PossibleCaller
+from phlareweb.agent.decoding.call_ledger import CallLedger, CallName
+from phlareweb.agent.decoding.events import (
+    CALL_ID,
+    COUNT,
+    LABELS,
+    REFERENCE,
+    VALUE,
+    EventDecoder,
+    Interval,
+    SamplerEvent,
+)
+from phlareweb.agent.decoding.heap import SampledHeap
+from phlareweb.agent.decoding.sample_labels import SampleLabeller
+from phlareweb.agent.decoding.stalls import StallDetector
+from phlareweb.agent.decoding.wall_time import most_specific
+from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.protocol import SamplingSettings
+from phlareweb.agent.schemas import SamplesBySchema, add_sample
+from phlareweb.agent.stacks import cut
+
+#: A request gets its route only after its first samples. An interval therefore waits until its calls have ended, but
+#: for at most this many further intervals.
+MAX_WAITING_INTERVALS = 4
+#: Kinds of events whose order relative to another kind matters.
+_INTERLEAVED_WITH = {events.CALLER: events.NATIVE, events.SHRINK: events.ALLOCATION}
+
+
+class EventAggregator:
+    """Takes the bytes of an event log, and returns profiles with monotonic times."""
+
+    def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes]) -> None:
+        self._settings, self._decoder = settings, EventDecoder()
+        self._definitions = self._decoder.definitions
+        self._calls = CallLedger(self._definitions, random_bytes)
+        self._labeller = SampleLabeller(self._definitions, self._calls)
+        self._callers, self._cpu = CallerFinder(), CpuAttribution()
+        self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
+        self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
+        self._profiles: SamplesBySchema = defaultdict(dict)
+        self._first_ns = self._start_ns = self._end_ns = 0
+
+    def feed(self, log: bytes) -> None:
+        """Add the next part of the log. Raises ValueError if it is damaged."""
+        for interval in self._decoder.decode(log):
+            self._waiting.append((interval, self._calls.preview(interval)))
+            while len(self._waiting) > MAX_WAITING_INTERVALS or (
+                self._waiting and self._calls.knows(self._waiting[0][1])
+            ):
+                self._add_next_interval()
+
+    def flush(self) -> None:
+        """Stop waiting for the names of running calls, and for samples of the CPU time that has none."""
+        while self._waiting:
+            self._add_next_interval()
+        self._settle_cpu_time(is_last=True)
+
+    def finish(self, now_ns: int) -> None:
+        """Add the events after the last interval, which a process leaves if it is killed or calls exec."""
+        interval = self._decoder.current
+        if interval.events or interval.calls or interval.queries:
+            previous_ns = self._waiting[-1][0].end_ns if self._waiting else self._end_ns
+            interval.end_ns = min(now_ns, previous_ns + 10**9)
+            _estimate_cpu_times(interval)
+            self._waiting.append((interval, self._calls.preview(interval)))
+        self.flush()
+
+    def take(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
+        """Return the profiles since the last call.
+
+        A short program has freed its data when it exits. If the log is shorter than ``min_lifetime_ns``, the peak is
+        therefore reported as the memory in use.
+        """
+        profiles, self._profiles = self._profiles, defaultdict(dict)
+        profiles |= self._calls.take(profiles[schemas.WALL])
+        profiles[schemas.STALLS] = self._stalls.take()
+        profiles[schemas.CPU._replace(period=self._settings.cpu_period_ns)] = profiles.pop(schemas.CPU, {})
+        if self._settings.has_memory:
+            peak = self._heap.peak()
+            profiles[schemas.IN_USE] = peak if self._end_ns - self._first_ns < min_lifetime_ns else self._heap.in_use()
+            profiles[schemas.PEAK] = {key: values[:1] for key, values in peak.items()}
+        start_ns, self._start_ns = self._start_ns, self._end_ns
+        return [
+            ProcessProfile(schema, start_ns, self._end_ns, samples)
+            for schema, samples in profiles.items()
+            if samples or schema.is_gauge
+        ]
+
+    def _add_next_interval(self) -> None:
+        interval, unfinished = self._waiting.popleft()
+        if not self._first_ns:  # a log begins with the end of an empty interval
+            self._first_ns = self._start_ns = interval.end_ns
+        self._end_ns = max(self._end_ns, interval.end_ns)
+        self._calls.open_interval(interval, unfinished, [later for later, _ in self._waiting])
+        by_kind: defaultdict[int, list[SamplerEvent]] = defaultdict(list)
+        for event in interval.events:
+            by_kind[_INTERLEAVED_WITH.get(event.kind, event.kind)].append(event)
+        for event in by_kind[events.THREAD_NAME]:
+            self._labeller.name_thread(event.thread, event.name)
+        self._add_cpu_samples(by_kind[events.CPU])
+        self._add_native_samples(by_kind[events.NATIVE])
+        self._add_wall_samples(by_kind[events.WALL] + by_kind[events.TASK])
+        self._add_stalls(by_kind[events.STALL])
+        self._add_allocations(by_kind[events.ALLOCATION])
+        self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])
+        self._add_exceptions(by_kind[events.EXCEPTION])
+        self._add_queries(interval)
+        self._calls.close_interval(interval, self._cpu)
+        self._add_cpu_times(by_kind[events.CPU_TIME])
+
+    def _add_cpu_samples(self, samples: list[SamplerEvent]) -> None:
+        for event in samples:
+            stack, labels = self._labeller.key_with_span(event)
+            if event.detail:
+                stack = (schemas.GARBAGE_COLLECTION, *event.stack)
+            meter = self._calls.labels_of(self._calls.name_of(event.reference))
+            self._cpu.add_sample(event.thread, (stack, labels), max(event.weight, 1), meter)
+            self._calls.add_cpu_sample(event, stack)
+
+    def _add_native_samples(self, samples: list[SamplerEvent]) -> None:
+        candidates: list[PossibleCaller] = []
+        for event in samples:
+            if event.kind == events.CALLER:
+                candidates.append(PossibleCaller(self._labeller.key_with_span(event), event.detail, event.value))
+            else:
+                keys = self._callers.stacks(candidates[len(candidates) - event.value :])
+                self._cpu.add_native_sample(event.thread, keys, event.weight)
+
+    def _add_cpu_times(self, times: list[SamplerEvent]) -> None:
+        for event in times:
+            self._cpu.add_time(event.thread, event.value, has_ended=bool(event.detail))
+        self._settle_cpu_time(is_last=False)
+        for thread in [event.thread for event in times if event.detail]:
+            self._labeller.thread_names.pop(thread, None)
+            self._stalls.end_thread(thread)
+
+    def _settle_cpu_time(self, is_last: bool) -> None:
+        samples = self._cpu.take(self._labeller.thread_names, is_last)
+        if not self._settings.is_wall_clock:
+            for key, values in samples.items():
+                add_sample(self._profiles[schemas.CPU], key, *values)
+
+    def _add_wall_samples(self, samples: list[SamplerEvent]) -> None:
+        wall, key_of = self._profiles[schemas.WALL], self._labeller.key_with_span
+        by_call_and_cycle: defaultdict[tuple[int, int], list[SamplerEvent]] = defaultdict(list)
+        for event in samples:
+            if self._settings.is_wall_clock and event.kind == events.WALL:
+                add_sample(self._profiles[schemas.CPU], key_of(event), event.value, event.weight)
+            if event.call:
+                by_call_and_cycle[event.call, event.reference].append(event)
+            else:
+                add_sample(wall, key_of(event), event.value, event.weight)
+        for chosen in map(most_specific, by_call_and_cycle.values()):
+            for event in chosen:
+                self._calls.add_wall_sample(event, key_of(event), event.value // len(chosen), wall)
+
+    def _add_stalls(self, samples: list[SamplerEvent]) -> None:
+        for event in samples:
+            if event.value:
+                key = self._labeller.key_with_span(event)
+                self._stalls.add_sample(event.thread, event.reference, key, event.detail, event.value)
+
+    def _add_allocations(self, samples: list[SamplerEvent]) -> None:
+        for event in samples:
+            if event.kind == events.SHRINK:
+                self._heap.shrink(event.reference, event.value, event.weight)
+                continue
+            key = self._labeller.key(event)
+            add_sample(self._profiles[schemas.ALLOCATIONS], key, event.value, event.weight)
+            if event.reference:
+                self._heap.allocate(event.reference, key, event.value, event.weight)
+
+    def _add_locks(self, samples: list[SamplerEvent]) -> None:
+        for event in samples:
+            if event.stack:
+                _, file, line = event.stack[0]
+                lock = self._definitions[event.reference] or f"{file.rpartition('/')[2]}:{line}"
+                profile = self._profiles[schemas.LOCK_WAITS if event.kind == events.LOCK_WAIT else schemas.LOCK_HOLDS]
+                add_sample(profile, self._labeller.key(event, (("lock", lock),)), event.value, event.weight)
+
+    def _add_exceptions(self, samples: list[SamplerEvent]) -> None:
+        for event in samples:
+            key = self._labeller.key(event, (("exception", event.name),))
+            self._profiles[schemas.EXCEPTIONS].setdefault(key, [0])[0] += event.weight
+
+    def _add_queries(self, interval: Interval) -> None:
+        groups: defaultdict[tuple[int, int, int, CallName], list[int]] = defaultdict(list)
+        name_of = self._calls.name_of
+        for query in interval.queries:
+            groups[query[REFERENCE], query[COUNT], query[LABELS], name_of(query[CALL_ID])].append(query[VALUE])
+        for (sites, statement, labels, call), durations in groups.items():
+            stack, awaiting = interval.sites[sites]
+            if awaiting:
+                stack = cut(stack + awaiting)
+            if statement:
+                stack = ((self._definitions[statement], schemas.SQL_FILE, 0), *stack)
+            key = stack or (schemas.NO_PYTHON_FRAME,), self._labeller.of_work(labels, call)
+            add_sample(self._profiles[schemas.QUERIES], key, len(durations), sum(durations))
+
+
+def _estimate_cpu_times(interval: Interval) -> None:
+    """Where the clocks were not read after a sample, count the sample's weight as its CPU time."""
+    ended_threads = {event.thread for event in interval.events if event.kind == events.CPU_TIME}
+    metered_calls = {*interval.calls, *(meter[CALL_ID] for meter in interval.meters)}
+    for event in interval.events.copy():
+        if event.kind not in (events.CPU, events.NATIVE) or event.thread in ended_threads:
+            continue
+        if not event.reference:
+            interval.events.append(event._replace(kind=events.CPU_TIME, value=event.weight, detail=0))
+        elif event.reference not in metered_calls:
+            interval.meters.append(event._replace(call=event.reference)[:12])

@@ -1,0 +1,183 @@
+"""Follows each call from its first sample to its end."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from functools import cache
+from operator import itemgetter
+from typing import Any
+
+from phlareweb.agent import schemas
+from phlareweb.agent.decoding.attribution import CpuAttribution
+from phlareweb.agent.decoding.events import (
+    CALL_ID,
+    CALL_LABELS,
+    COUNT,
+    DETAIL,
+    OUTER_LABELS,
+    REFERENCE,
+    THREAD,
+    VALUE,
+    Header,
+    Interval,
+    SamplerEvent,
+)
+from phlareweb.agent.decoding.exemplars import MAX_EXEMPLARS_PER_HANDLER, Exemplar, ExemplarSelector
+from phlareweb.agent.decoding.wall_time import WallAttribution
+from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.call_profiles import CallTotals
+from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
+from phlareweb.agent.labels import with_defaults
+from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
+from phlareweb.agent.spans import NO_SPAN
+
+#: The definitions of a call's own labels and of its enclosing calls' labels.
+CallName = tuple[int, int]
+_NO_NAME = (0, 0)
+#: A call that no event has mentioned for this many intervals is assumed to be abandoned.
+_MAX_SILENT_INTERVALS = 600
+_MAX_STACKS_PER_CALL = 500
+
+_name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
+_group_of = itemgetter(CALL_LABELS, OUTER_LABELS, THREAD, DETAIL)
+_call_of, _duration_of, _cpu_of, _nested_of = map(itemgetter, (CALL_ID, VALUE, COUNT, REFERENCE))
+
+
+class _SampledCall:
+    def __init__(self) -> None:
+        self.stacks: dict[Stack, list[int]] = {}  #: the weights of wall and CPU samples
+        self.held: Samples = {}  #: wall samples that wait for the call's duration
+        self.reported_ns = 0  #: wall time that did not wait
+        self.span = NO_SPAN
+        self.is_interleaved = False  #: its meter and its samples disagreed
+
+    def add(self, stack: Stack, span: bytes, wall_ns: int, cpu_ns: int) -> None:
+        if len(self.stacks) >= _MAX_STACKS_PER_CALL and stack not in self.stacks:
+            stack = (schemas.TRUNCATED,)
+        weights = self.stacks.setdefault(stack, [0, 0])
+        weights[0] += wall_ns
+        weights[1] += cpu_ns
+        self.span = max(self.span, span)
+
+
+class CallLedger:
+    """Builds the profiles of calls, and knows the labels that each call ends with.
+
+    :meth:`preview` gets each interval as soon as it is decoded. Later, each interval is added in three steps:
+    :meth:`open_interval`, its samples, and :meth:`close_interval`.
+    """
+
+    def __init__(self, definitions: Mapping[int, Any], random_bytes: Callable[[int], bytes]) -> None:
+        #: Returns all labels of a call, given its name.
+        self.labels_of: Callable[[CallName], LabelPairs] = cache(
+            lambda name: with_defaults(definitions[name[0]], definitions[name[1]])
+        )
+        self._definitions = definitions
+        self._ended: dict[int, Header] = {}  #: in the intervals that are yet to be added
+        #: The calls that are being reported before their end: the latest name, and the interval of the latest event.
+        self._running: dict[int, tuple[CallName, int]] = {}
+        self._sampled: defaultdict[int, _SampledCall] = defaultdict(_SampledCall)
+        self._metered_ns: dict[int, int] = {}
+        self._intervals = 0
+        self._totals, self._wall, self._exemplars = CallTotals(), WallAttribution(), ExemplarSelector(random_bytes)
+
+    def preview(self, interval: Interval) -> set[int]:
+        """Note the calls that end in an interval. Return the others that it mentions."""
+        self._ended.update(interval.calls)
+        mentioned = {*map(_call_of, interval.events), *map(_call_of, interval.queries), *map(_call_of, interval.meters)}
+        return mentioned.difference(interval.calls, [0])
+
+    def knows(self, calls: set[int]) -> bool:
+        """Return whether each call has ended, or has already been waited for in vain."""
+        return all(call in self._ended or call in self._running for call in calls)
+
+    def open_interval(self, interval: Interval, unfinished: set[int], later: list[Interval]) -> None:
+        """Give the calls that are still running their latest name. ``unfinished`` is the result of :meth:`preview`."""
+        self._intervals += 1
+        if names := {call: self.name_of(call) for call in unfinished if call not in self._ended}:
+            for one in (interval, *later):
+                names |= {row[CALL_ID]: _name_of(row) for row in (*one.queries, *one.events) if row[CALL_ID] in names}
+            self._running |= {call: (name, self._intervals) for call, name in names.items()}
+
+    def name_of(self, call: int) -> CallName:
+        """Return the name that a call ends with, as far as it is known."""
+        if (header := self._ended.get(call)) is not None:
+            return _name_of(header)
+        return self._running[call][0] if call in self._running else _NO_NAME
+
+    def add_cpu_sample(self, event: SamplerEvent, stack: Stack) -> None:
+        """Add a CPU sample to its call, if it has one."""
+        if event.call:
+            self._sampled[event.call].add(stack, event.span, 0, event.weight)
+        if event.call != event.reference:
+            for call in (event.call, event.reference):
+                if call in self._ended or call in self._running:
+                    self._sampled[call].is_interleaved = True
+
+    def add_wall_sample(self, event: SamplerEvent, key: SampleKey, wall_ns: int, profile: Samples) -> None:
+        """Hold a sample until its call ends. If that is not in sight, or not counted, add it to ``profile``."""
+        call, header = self._sampled[event.call], self._ended.get(event.call)
+        call.add(key[0], event.span, wall_ns, 0)
+        if header and header[CALL_LABELS] and not header[DETAIL]:
+            add_sample(call.held, key, wall_ns, event.weight)
+        else:
+            add_sample(profile, key, wall_ns, event.weight)
+            call.reported_ns += wall_ns
+
+    def _add_metered_times(self, interval: Interval, cpu: CpuAttribution) -> None:
+        """Give ``cpu`` the time that each thread used for each handler."""
+        times: defaultdict[tuple[int, CallName], int] = defaultdict(int)
+        for meter in interval.meters:
+            call, cpu_ns = meter[CALL_ID], meter[COUNT]
+            times[meter[THREAD], self.name_of(call)] += cpu_ns
+            self._metered_ns[call] = self._metered_ns.get(call, 0) + cpu_ns
+        for (thread, name), cpu_ns in times.items():
+            cpu.add_time(thread, cpu_ns, meter=self.labels_of(name))
+
+    def close_interval(self, interval: Interval, cpu: CpuAttribution) -> None:
+        """Count the calls that ended in an interval, and give ``cpu`` the metered times."""
+        self._add_metered_times(interval, cpu)
+        groups: defaultdict[tuple[int, ...], list[Header]] = defaultdict(list)
+        for header in interval.calls.values():
+            groups[_group_of(header)].append(header)
+        for (own, outer, thread, is_inherited), headers in groups.items():
+            cpu.add_time(thread, sum(map(_cpu_of, headers)), meter=self.labels_of((own, outer)))
+            if own and not is_inherited:
+                self._count((own, outer), headers)
+        for call, failure in interval.failures.items():
+            if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
+                self._totals.add_failure(self._definitions[header[CALL_LABELS]], header[VALUE], failure)
+                self._exemplars.offer_failed(self._exemplar(header))
+        for call in interval.calls.keys() & self._sampled.keys():
+            labels, sampled = self.labels_of(self.name_of(call)), self._sampled[call]
+            add_samples(self._wall.sampled[labels], sampled.held)
+            if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
+                self._wall.durations[labels] -= sampled.reported_ns
+        silent = [call for call, (_, last) in self._running.items() if self._intervals - last > _MAX_SILENT_INTERVALS]
+        for table in (self._ended, self._running, self._sampled, self._metered_ns):
+            for call in (table.keys() & interval.calls.keys()) | (table.keys() & silent):
+                del table[call]
+
+    def take(self, wall: Samples) -> SamplesBySchema:
+        """Return the profiles of the calls since the last ``take``, and add their wall time to ``wall``."""
+        self._wall.settle(wall)
+        profiles = self._totals.take()
+        return {**profiles, schemas.CALL_SAMPLES: self._exemplars.take(profiles[schemas.CALL_DURATIONS])}
+
+    def _count(self, name: CallName, headers: list[Header]) -> None:
+        headers.sort(key=_duration_of)
+        durations = list(map(_duration_of, headers))
+        self._totals.add(self._definitions[name[0]], durations)
+        # A nested call has the labels of this one too, and adds its own wall time.
+        self._wall.durations[self.labels_of(name)] += sum(durations) - sum(map(_nested_of, headers))
+        for header in headers[-MAX_EXEMPLARS_PER_HANDLER:]:
+            self._exemplars.offer_slow(self._exemplar(header))
+
+    def _exemplar(self, header: Header) -> Exemplar:
+        call = self._sampled.get(header[CALL_ID]) or _SampledCall()
+        cpu_ns = header[COUNT] + self._metered_ns.get(header[CALL_ID], 0)
+        if call.is_interleaved:
+            cpu_ns = min(sum(weight for _, weight in call.stacks.values()), header[VALUE])
+        trace_id = "" if call.span == NO_SPAN else call.span[:16].hex()
+        return Exemplar(self._definitions[header[CALL_LABELS]], header[VALUE], cpu_ns, trace_id, call.stacks)

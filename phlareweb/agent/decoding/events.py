@@ -1,0 +1,184 @@
+"""Splits the event log of the C extension into intervals of about one second."""
+
+from __future__ import annotations
+
+import marshal
+import struct
+from collections import OrderedDict
+from typing import Any, NamedTuple
+
+from phlareweb.agent.decoding.symbols import CodeInfo, HashedStack, SymbolTable, is_profiler_frame
+from phlareweb.agent.delivery.profiles import Stack
+from phlareweb.agent.spans import NO_SPAN
+
+# The values of `enum event_kind` in native/log.h. Times are nanoseconds.
+RESET = 0  #: all function ids are invalid from here on
+TEXT = 1  #: payload: characters of `value` bytes each, or bytes if that is 0
+NAME = 2  #: as TEXT; the name of the next thread, task or exception class
+#: Follows its name, file and line table as texts. value: id; count: first line; detail: co_flags; reference: template
+FUNCTION = 3
+DEFINITION = 4  #: reference: id; payload: the value, in marshal's format
+SITE = 5  #: a stack that issues queries; reference: id
+#: A call has ended. value: duration; count: as METER; reference: the duration of nested calls; payload: its failure;
+#: detail: the call was inherited through a fork
+CALL = 6
+QUERY = 7  #: value: duration; count: the statement's definition; reference: the awaiting site and the issuing site
+METER = 8  #: count: CPU time that the thread used while its meter ran for the call
+INTERVAL = 9  #: value: the monotonic time at which one interval ends and the next begins
+THREAD_NAME = 10
+CPU_TIME = 11  #: value: CPU time outside meters; detail: the thread has ended. Thread 0 stands for unknown threads.
+SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; count: its old size
+WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
+# The rest are samples. Their payload is a stack.
+CPU = 14  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
+CALLER = 15  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
+NATIVE = 16  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
+WALL = 17  #: value: time; count: samples; reference: identifies the sampling cycle
+TASK = 18  #: as WALL, of a suspended task; detail: it waits for other tasks
+STALL = 19  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
+ALLOCATION = 20  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
+LOCK_WAIT = 21  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
+LOCK_HOLD = 22  #: as LOCK_WAIT; count: releases
+EXCEPTION = 23  #: count: exceptions
+
+#: `struct event`. Calls and queries are frequent, so they stay plain tuples of these fields.
+HEADER = struct.Struct("=BBHIIIQIIqqQ")
+Header = tuple[int, ...]
+KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS, VALUE, COUNT, REFERENCE = range(12)
+
+#: The extension starts a new table after half as many sites. A running coroutine may still refer to the previous one.
+_MAX_SITES = 2 * 8192
+_NO_STACK = HashedStack()
+
+
+class SamplerEvent(NamedTuple):
+    """An event with its stack. The meaning of most numbers depends on its kind."""
+
+    kind: int
+    has_span: int
+    detail: int
+    size: int
+    thread: int
+    labels: int  #: a definition, like the labels of the call
+    call: int
+    call_labels: int
+    outer_labels: int
+    value: int
+    weight: int  #: the field ``count``
+    reference: int
+    span: bytes  #: a value of ``spans.current_span``
+    stack: HashedStack
+    name: str  #: from the latest NAME event
+
+
+class Interval:
+    """The events between two readings of all threads' clocks."""
+
+    def __init__(self) -> None:
+        self.end_ns = 0
+        self.events: list[SamplerEvent] = []
+        self.calls: dict[int, Header] = {}  #: those that ended, by id
+        self.failures: dict[int, Stack] = {}
+        self.meters: list[Header] = []
+        self.queries: list[Header] = []
+        #: The issuing and the awaiting stack, by the reference of a query.
+        self.sites: dict[int, tuple[Stack, Stack]] = {}
+
+
+class EventDecoder:
+    """Decodes the log of one process, from its beginning."""
+
+    def __init__(self) -> None:
+        self.definitions: dict[int, Any] = {0: ()}
+        self.current = Interval()  #: has not ended yet
+        self._symbols = SymbolTable(self.definitions)
+        self._sites: OrderedDict[int, Stack] = OrderedDict()
+        self._texts: list[tuple[bytes, int]] = []
+        self._name = ""
+        self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
+        self._running_calls: set[int] = set()  #: includes those in `_last_wall` that have not ended
+
+    def decode(self, log: bytes) -> list[Interval]:
+        """Decode whole events, and return the intervals that they complete. Raises ValueError for a damaged log."""
+        try:
+            return self._decode(log)
+        except (struct.error, LookupError, TypeError, EOFError) as error:
+            raise ValueError(f"the event log is damaged: {error!r}") from error
+
+    def _decode(self, log: bytes) -> list[Interval]:
+        complete, interval, position, unpack, header_size = [], self.current, 0, HEADER.unpack_from, HEADER.size
+        while position < len(log):
+            header = unpack(log, position)
+            kind, size, start = header[KIND], header[SIZE], position + header_size
+            position = start + (size + 7 & ~7)
+            if kind == CALL:
+                interval.calls[header[CALL_ID]] = header
+                self._running_calls.discard(header[CALL_ID])
+                if size:
+                    interval.failures[header[CALL_ID]] = _without_profiler(marshal.loads(log[start : start + size]))
+            elif kind == QUERY:
+                interval.queries.append(header)
+                if (sites := header[REFERENCE]) not in interval.sites:
+                    interval.sites[sites] = self._sites.get(sites & 0xFFFFFFFF, ()), self._sites.get(sites >> 32, ())
+            elif kind == METER:
+                interval.meters.append(header)
+            elif kind > INTERVAL:
+                self._add_event(header, log[start : start + size])
+            elif kind < INTERVAL:
+                self._add_symbol(header, log[start : start + size])
+            else:
+                interval.end_ns = header[VALUE]
+                complete.append(interval)
+                interval = self.current = Interval()
+                self._running_calls &= {event.call for event in self._last_wall.values()}
+        if position > len(log):
+            raise EOFError("the last event is incomplete")
+        return complete
+
+    def _add_symbol(self, header: Header, payload: bytes) -> None:
+        kind = header[KIND]
+        if kind == TEXT:
+            self._texts = [*self._texts[-2:], (payload, header[VALUE])]
+        elif kind == NAME:
+            self._name = _string(payload, header[VALUE])
+        elif kind == FUNCTION:
+            name, file, (table, _) = self._texts
+            code = CodeInfo(_string(*name), _string(*file), table, header[COUNT], header[DETAIL], header[REFERENCE])
+            self._symbols.functions[header[VALUE]] = code
+        elif kind == DEFINITION:
+            self.definitions[header[REFERENCE]] = marshal.loads(payload)
+        elif kind == SITE:
+            self._sites[header[REFERENCE]] = _without_profiler(self._symbols.stack(payload))
+            if len(self._sites) > _MAX_SITES:
+                self._sites.popitem(last=False)
+        elif kind == RESET:
+            self._symbols = SymbolTable(self.definitions)
+
+    def _add_event(self, header: Header, payload: bytes) -> None:
+        kind, thread, span = header[KIND], header[THREAD], NO_SPAN
+        if header[HAS_SPAN]:
+            span, payload = payload[: len(NO_SPAN)], payload[len(NO_SPAN) :]
+        event = SamplerEvent._make((*header, span, self._symbols.stack(payload) if payload else _NO_STACK, self._name))
+        if kind == WALL:
+            self._last_wall[thread] = event
+            self._running_calls.add(event.call)
+        elif kind == WALL_AGAIN:
+            if (last := self._last_wall.get(thread)) is None:  # it was in the previous log
+                return
+            call = last.call if last.call in self._running_calls else 0
+            event = last._replace(call=call, value=event.value, weight=event.weight, reference=event.reference)
+        elif kind == CPU_TIME and event.detail:
+            self._last_wall.pop(thread, None)
+        self.current.events.append(event)
+
+
+def _without_profiler(stack: Stack) -> Stack:
+    return HashedStack([frame for frame in stack if not is_profiler_frame(frame)])
+
+
+def _string(data: bytes, character_size: int) -> str:
+    """Decode the characters of a ``str``. Lone surrogates, as in file names that are not UTF-8, are replaced."""
+    if character_size not in (2, 4):
+        return data.decode("latin-1")
+    points = memoryview(data).cast("H" if character_size == 2 else "I").tolist()
+    return "".join([chr(one) if one < 0xD800 or 0xDFFF < one <= 0x10FFFF else "\ufffd" for one in points])

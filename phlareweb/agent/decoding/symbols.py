@@ -1,0 +1,84 @@
+"""Symbolizes the stacks of the event log."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from phlareweb.agent.decoding.line_tables import line_ranges
+from phlareweb.agent.delivery.profiles import Frame
+from phlareweb.agent.schemas import TRUNCATED
+from phlareweb.agent.template_frames import frame_in
+
+_CO_COROUTINE = 0x80
+_PROFILER_FOLDER = "/phlareweb/agent/"
+_MAX_CACHED_STACKS = 2048
+
+
+class HashedStack(tuple[Frame, ...]):
+    """A stack that computes its hash only once. It is a key in several dictionaries on its way to the server."""
+
+    is_in_coroutine = False
+
+    def __init__(self, _frames: Iterable[Frame] = ()) -> None:
+        self._hash = tuple.__hash__(self)
+
+    def __hash__(self) -> int:
+        return self._hash
+
+
+class CodeInfo(NamedTuple):
+    """What the log has of a code object."""
+
+    name: str
+    file: str
+    line_table: bytes
+    first_line: int
+    flags: int
+    template: int  #: a definition, which may belong to an earlier object at the same address; or 0
+
+
+def is_profiler_frame(frame: Frame) -> bool:
+    """Return whether a frame is in the profiler's own code."""
+    return _PROFILER_FOLDER in frame[1]
+
+
+class SymbolTable(dict[int, Frame | None]):
+    """Maps the locations that ``native/stacks.c`` describes to frames, or to None for the profiler's own frames."""
+
+    def __init__(self, definitions: Mapping[int, Any]) -> None:
+        self.functions: dict[int, CodeInfo] = {}
+        self._definitions = definitions
+        self._in_coroutines: set[int] = set()
+        self._stacks: dict[bytes, HashedStack] = {}
+
+    def stack(self, payload: bytes) -> HashedStack:
+        """Return a stack without the profiler's wrappers. A leaf always stays, so that the profiler's cost is shown."""
+        if (stack := self._stacks.get(payload)) is None:
+            if len(self._stacks) >= _MAX_CACHED_STACKS:
+                self._stacks.clear()
+            locations = memoryview(payload).cast("Q").tolist()
+            frames = list(map(self.__getitem__, locations))
+            if frames and frames[0] is None:
+                frames[0] = self._frame(locations[0])
+            stack = self._stacks[payload] = HashedStack(filter(None, frames))
+            stack.is_in_coroutine = not self._in_coroutines.isdisjoint(locations)
+        return stack
+
+    def __missing__(self, location: int) -> Frame | None:
+        frame = self._frame(location)
+        return self.setdefault(location, None if is_profiler_frame(frame) else frame)
+
+    def _frame(self, location: int) -> Frame:
+        function, offset = divmod(location, 1 << 32)
+        if not function:
+            return frame_in(self._definitions[offset][0], 0) if offset else TRUNCATED
+        code = self.functions[function]
+        starts, lines = line_ranges(code.line_table, code.first_line)
+        line = lines[bisect_right(starts, offset) - 1]
+        if code.flags & _CO_COROUTINE:
+            self._in_coroutines.add(location)
+        if code.template and (template := self._definitions[code.template])[1] == code.file:
+            return frame_in(template[0], line)
+        return code.name or "[unknown]", code.file, line

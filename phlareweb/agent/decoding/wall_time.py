@@ -1,0 +1,73 @@
+"""Makes the wall time of a route's stacks add up to the duration of its calls."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS, divide
+from phlareweb.agent.decoding.events import SamplerEvent
+from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs, Samples
+from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
+
+#: Where a thread or task usually waits for another one.
+_COORDINATION_FILES = (
+    "/threading.py",
+    "/queue.py",
+    "/asyncio/locks.py",
+    "/asyncio/queues.py",
+    "/asyncio/taskgroups.py",
+)
+_COORDINATION_FUNCTIONS = ("_wait", "wait_for", "TaskGroup.__aexit__")
+#: Samples explain at most twice their weight and this much more. A call may also wait where it has no stack, such as a
+#: stream between two chunks.
+_SAMPLING_ERROR_NS = 10**9
+
+
+def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent]:
+    """Of the samples of one call's threads or tasks at one instant, return those that the others wait for."""
+    if len(simultaneous) == 1:
+        return simultaneous
+    ranks = list(map(_rank, simultaneous))
+    best = max(ranks)
+    return [event for event, rank in zip(simultaneous, ranks, strict=True) if rank == best]
+
+
+def _rank(event: SamplerEvent) -> int:
+    # Django and Starlette run such a task for as long as the request lasts.
+    if not event.stack or any(name.endswith("listen_for_disconnect") for name, _, _ in event.stack):
+        return 0
+    name, file, _ = event.stack[0]
+    if event.detail or name in _COORDINATION_FUNCTIONS:
+        return 1
+    return 2 if file.endswith(_COORDINATION_FILES) else 3
+
+
+class WallAttribution:
+    """Divides the measured duration of each handler's calls among their wall samples."""
+
+    def __init__(self) -> None:
+        self.durations: Counter[LabelPairs] = Counter()
+        self.sampled: defaultdict[LabelPairs, Samples] = defaultdict(dict)
+        #: Represents the few short calls of an upload that has no sample of its own.
+        self._previous: dict[LabelPairs, Samples] = {}
+
+    def settle(self, samples: Samples) -> None:
+        """Add the wall time since the last call to ``samples``."""
+        for labels, duration_ns in (+self.durations).items():
+            if sampled := self.sampled[labels]:
+                previous = self._previous[labels] = {}
+                for (stack, pairs), (weight, _) in sampled.items():
+                    add_sample(
+                        previous, (stack, tuple([one for one in pairs if one[0] not in (TRACE_ID, SPAN_ID)])), weight, 0
+                    )
+            elif duration_ns < MAX_UNSAMPLED_NS:
+                sampled = self._previous.get(labels, {})
+            weights = [weight for weight, _ in sampled.values()]
+            shares = divide(min(duration_ns, 2 * sum(weights) + _SAMPLING_ERROR_NS), weights)
+            for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
+                add_sample(samples, key, share_ns, count)
+            if rest_ns := duration_ns - sum(shares):
+                add_sample(samples, ((NOT_SAMPLED,), labels), rest_ns, 0)
+        self.durations.clear()
+        self.sampled.clear()

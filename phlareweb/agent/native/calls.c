@@ -1,0 +1,235 @@
+/* The type `Call`: one request or task. `calls.py` documents its methods. Everything here runs with the GIL.
+ *
+ * A request of a few milliseconds gets one sample or none, so samples alone give a noisy cost per call. Each thread
+ * therefore has a meter, which reads its CPU clock when it enters and leaves a call. The metered time of a route is
+ * divided only among the samples taken meanwhile. This is stratified sampling: it is unbiased wherever the meter
+ * switches, even if calls interleave in an event loop, and exact if they do not.
+ */
+#include "calls.h"
+
+#include "definitions.h"
+#include "stacks.h"
+#include "threads.h"
+
+#include <structmember.h>
+
+struct call {
+    struct call_head head;
+    PyObject *pairs, *outer_pairs, *state;
+    PyObject *failure;   /* a serialized stack, or NULL */
+    struct call *parent; /* or NULL */
+    int64_t start_ns, nested_ns;
+    pid_t process_id; /* a fork does not count its parent's calls */
+    char has_ended, has_exception;
+};
+
+static PyObject *label_ids, *merge_labels, *encode_failure;
+static uint64_t last_id;
+
+/* Returns a reference that is borrowed from the context, or NULL. */
+static struct call *current_call(void) {
+    PyObject *value = NULL;
+    python.get_variable(call_variable.key, NULL, &value);
+    Py_XDECREF(value);
+    return value && Py_TYPE(value) == call_type ? (struct call *)value : NULL;
+}
+
+static uint64_t id_of(const struct call *call) { return call ? call->head.identity.id : 0; }
+
+static void set_current_call(struct call *call) {
+    PyObject *token = python.set_variable(call_variable.key, call ? (PyObject *)call : Py_None);
+    if (token) Py_DECREF(token);
+    else PyErr_Clear();
+}
+
+/* Charges the context and the thread to `call`, which may be NULL. */
+static void switch_to(struct call *call) {
+    struct thread *thread = register_this_thread(false);
+    if (thread) {
+        log_lock();
+        atomic_store_explicit(&thread->meter.is_switching, true, memory_order_relaxed);
+        switch_meter(thread, id_of(call));
+        log_unlock();
+    }
+    set_current_call(call);
+    if (thread) atomic_store_explicit(&thread->meter.is_switching, false, memory_order_release);
+}
+
+static bool nest_in(struct call *parent, struct call *call) {
+    call->parent = (struct call *)Py_NewRef((PyObject *)parent);
+    PyObject *merged = PyObject_CallFunctionObjArgs(merge_labels, parent->pairs, parent->outer_pairs, NULL);
+    if (!merged) return ignore_error();
+    Py_DECREF(call->outer_pairs);
+    call->outer_pairs = merged;
+    return look_up_id(label_ids, merged, &call->head.identity.outer_labels);
+}
+
+PyObject *begin_call(PyObject *pairs) {
+    struct call *call = (struct call *)PyType_GenericAlloc(call_type, 0), *parent = current_call();
+    if (!call) return NULL;
+    call->pairs = Py_NewRef(pairs);
+    call->outer_pairs = PyTuple_New(0);
+    call->process_id = process_id;
+    call->head.identity.id = ++last_id;
+    if ((id_of(parent) && !nest_in(parent, call)) || !look_up_id(label_ids, pairs, &call->head.identity.labels)) {
+        Py_DECREF(call);
+        return NULL;
+    }
+    call->start_ns = read_clock(CLOCK_MONOTONIC);
+    switch_to(call);
+    return (PyObject *)call;
+}
+
+static void replace(PyObject **field, PyObject *value) {
+    PyObject *previous = *field;
+    *field = value;
+    Py_XDECREF(previous);
+}
+
+static PyObject *call_rename(struct call *call, PyObject *pairs) {
+    uint32_t labels;
+    if (call->has_ended) return Py_NewRef(Py_None);
+    if (!look_up_id(label_ids, pairs, &labels)) return NULL;
+    log_lock();
+    call->head.identity.labels = labels;
+    log_unlock();
+    replace(&call->pairs, Py_NewRef(pairs));
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *call_fail(struct call *call, PyObject *cause) {
+    if (call->has_exception || call->has_ended) return Py_NewRef(Py_None);
+    PyObject *failure = PyObject_CallFunctionObjArgs(encode_failure, cause, NULL);
+    if (!failure) return ignore_error() ? Py_NewRef(Py_None) : NULL;
+    replace(&call->failure, failure);
+    call->has_exception = !PyUnicode_Check(cause);
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *call_suspend(struct call *call, PyObject *Py_UNUSED(arguments)) {
+    if (current_call() == call) switch_to(call->parent);
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *call_resume(struct call *call, PyObject *Py_UNUSED(arguments)) {
+    if (!call->has_ended) switch_to(call);
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *call_run(struct call *call, PyObject *arguments, PyObject *keywords) {
+    PyObject *function = PyTuple_GetItem(arguments, 0), *type, *error, *traceback;
+    PyObject *rest = function ? PyTuple_GetSlice(arguments, 1, PY_SSIZE_T_MAX) : NULL;
+    if (!rest) return NULL;
+    struct call *previous = (struct call *)Py_XNewRef((PyObject *)current_call());
+    struct thread *thread = this_thread();
+    uint64_t previous_meter = thread && thread->meter.is_running ? thread->meter.call : 0;
+    switch_to(call);
+    PyObject *result = PyObject_Call(function, rest, keywords);
+    PyErr_Fetch(&type, &error, &traceback);
+    /* A pool's thread may have a copy of the call's context, so `previous` does not tell which meter was running. */
+    log_lock();
+    if ((thread = this_thread())) {
+        thread->meter.is_switching = true;
+        switch_meter(thread, previous_meter);
+        log_metered_time(thread); /* before another thread ends the call */
+    }
+    log_unlock();
+    set_current_call(previous);
+    if (thread) thread->meter.is_switching = false;
+    Py_XDECREF((PyObject *)previous);
+    Py_DECREF(rest);
+    PyErr_Restore(type, error, traceback);
+    return result;
+}
+
+static void log_call(struct call *call, struct thread *thread, int64_t duration_ns, int64_t cpu_ns) {
+    struct call_identity identity = log_call_labels(call->head.identity);
+    PyObject *failure = call->failure;
+    struct event *event = log_bytes(EVENT_CALL, thread ? thread->tid : 0, failure ? PyBytes_AsString(failure) : NULL,
+                                    failure ? (size_t)PyBytes_Size(failure) : 0);
+    if (!event) return;
+    event->call = identity;
+    event->value = duration_ns;
+    event->count = cpu_ns;
+    event->reference = (uint64_t)Py_MIN(call->nested_ns, duration_ns);
+    event->detail = call->process_id != process_id;
+}
+
+static PyObject *call_end(struct call *call, PyObject *Py_UNUSED(arguments)) {
+    bool is_current = current_call() == call;
+    if (!call->has_ended) {
+        call->has_ended = true;
+        int64_t duration_ns = read_clock(CLOCK_MONOTONIC) - call->start_ns, cpu_ns = 0;
+        if (call->parent && call->head.identity.labels) call->parent->nested_ns += duration_ns;
+        log_lock();
+        struct thread *thread = this_thread();
+        if (thread && thread->meter.call == id_of(call)) {
+            switch_meter(thread, 0);
+            cpu_ns = take_metered_time(thread);
+        }
+        log_call(call, thread, duration_ns, cpu_ns);
+        call->head.identity.id = 0;
+        log_unlock();
+    }
+    if (is_current && id_of(call->parent)) switch_to(call->parent);
+    else if (is_current) set_current_call(NULL);
+    /* Otherwise a task that starts its successor would build an endless chain. */
+    if (is_current || !id_of(call->parent)) Py_CLEAR(call->parent);
+    return Py_NewRef(Py_None);
+}
+
+static int call_traverse(struct call *call, visitproc visit, void *arg) {
+    Py_VISIT(call->state);
+    Py_VISIT(call->parent);
+    return 0;
+}
+
+static int call_clear(struct call *call) {
+    Py_CLEAR(call->state);
+    Py_CLEAR(call->parent);
+    return 0;
+}
+
+static void call_dealloc(struct call *call) {
+    PyTypeObject *type = Py_TYPE((PyObject *)call);
+    PyObject_GC_UnTrack(call);
+    call_clear(call);
+    Py_XDECREF(call->pairs);
+    Py_XDECREF(call->outer_pairs);
+    Py_XDECREF(call->failure);
+    PyObject_GC_Del(call);
+    Py_DECREF(type);
+}
+
+#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))call_##name, flags, NULL}
+static PyMethodDef methods[] = {
+    METHOD(rename, METH_O),
+    METHOD(fail, METH_O),
+    METHOD(suspend, METH_NOARGS),
+    METHOD(resume, METH_NOARGS),
+    METHOD(run, METH_VARARGS | METH_KEYWORDS),
+    METHOD(end, METH_NOARGS),
+    {0},
+};
+
+#define MEMBER(name, type, flags) {#name, type, offsetof(struct call, name), flags, NULL}
+static PyMemberDef members[] = {
+    MEMBER(pairs, T_OBJECT, READONLY),
+    MEMBER(outer_pairs, T_OBJECT, READONLY),
+    MEMBER(has_ended, T_BOOL, READONLY),
+    MEMBER(state, T_OBJECT, 0),
+    {0},
+};
+
+bool calls_open(PyObject *ids, PyObject *merge, PyObject *encode) {
+    PyType_Slot slots[] = {
+        {Py_tp_methods, methods}, {Py_tp_members, members},      {Py_tp_traverse, call_traverse},
+        {Py_tp_clear, call_clear}, {Py_tp_dealloc, call_dealloc}, {0},
+    };
+    unsigned flags = Py_TPFLAGS_HAVE_GC | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION;
+    PyType_Spec spec = {"phlareweb.agent._native.Call", sizeof(struct call), 0, flags, slots};
+    label_ids = Py_NewRef(ids);
+    merge_labels = Py_NewRef(merge);
+    encode_failure = Py_NewRef(encode);
+    return (call_type = (PyTypeObject *)PyType_FromSpec(&spec));
+}

@@ -1,0 +1,36 @@
+/* Samples the exceptions that `sys.monitoring` reports. */
+#include "exceptions.h"
+
+#include "counted.h"
+#include "stacks.h"
+
+static struct budget budget = {.free = 4};
+
+/* `sys.monitoring` reports an exception again in each frame that it passes through. */
+static bool is_raised_here(PyObject *exception) {
+    static PyObject *next;
+    if (!next && !(next = PyUnicode_InternFromString("tb_next"))) return false;
+    PyObject *traceback = PyException_GetTraceback(exception);
+    PyObject *inner = traceback ? PyObject_GetAttr(traceback, next) : NULL;
+    Py_XDECREF(traceback);
+    Py_XDECREF(inner);
+    return inner == Py_None;
+}
+
+void record_exception(PyObject *exception) {
+    if (!is_recording || !is_raised_here(exception)) return;
+    double weight = sample_weight(&budget, 0);
+    if (!weight) return;
+    PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");
+    PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : NULL;
+    PyObject *text = name ? PyUnicode_FromFormat("%S.%S", module, name) : NULL;
+    if (text) {
+        log_lock();
+        begin_peeking(READ_DIRECTLY);
+        if (log_string(EVENT_NAME, (uintptr_t)text)) log_weighted(EVENT_EXCEPTION, 0, weight);
+        log_unlock();
+    }
+    Py_XDECREF(text);
+    Py_XDECREF(name);
+    Py_XDECREF(module);
+}

@@ -1,0 +1,76 @@
+#pragma once
+
+#include "system.h"
+
+/* Byte offsets in CPython's structures. The first group is in the order of `layout.Layout`. */
+extern struct layout {
+    int thread_frame, cframe_frame, thread_status, thread_context, thread_native_id;
+    int frame_code, frame_previous, frame_instruction, frame_owner;
+    int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
+
+    int frame_locals, generator_frame; /* measured by `measure_layout` */
+} layout;
+
+/* Offsets that are the same in all supported versions. */
+enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 24, THREAD_NEXT = 8 };
+enum { MAX_FRAME_LOCALS = 96 };
+enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
+
+/* What CPython exports outside the stable ABI. */
+extern struct python_api {
+    PyTypeObject *code_type, *frame_type, *context_type, *generator_type, *coroutine_type, *async_generator_type;
+    int (*get_variable)(PyObject *variable, PyObject *fallback, PyObject **value);
+    PyObject *(*set_variable)(PyObject *variable, PyObject *value);
+    int (*next_in_set)(PyObject *set, Py_ssize_t *position, PyObject **item, Py_hash_t *hash);
+    PyThreadState *(*first_thread)(PyInterpreterState *);
+    void (*delete_current_thread)(void);
+} python;
+
+extern struct variable { PyObject *key; uint32_t hash; } labels_variable, span_variable, call_variable;
+extern PyInterpreterState *profiled_interpreter;
+extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
+
+static inline uintptr_t word_at(const void *structure, int offset) {
+    uintptr_t word;
+    memcpy(&word, (const char *)structure + offset, sizeof word);
+    return word;
+}
+
+static inline int32_t int_at(const void *structure, int offset) {
+    int32_t value;
+    memcpy(&value, (const char *)structure + offset, sizeof value);
+    return value;
+}
+
+/* A frame's references are tagged since Python 3.14. */
+static inline uintptr_t reference_at(const void *frame, int offset) { return word_at(frame, offset) & ~(uintptr_t)3; }
+
+/* The following need the GIL. */
+bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call);
+bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
+bool is_in_profiled_interpreter(void); /* another interpreter has its own GIL and objects */
+bool ignore_error(void); /* clears an Exception; returns false for KeyboardInterrupt and the like, which must propagate */
+/* Replaces the C function of a method. The type and its instances stay the same objects. */
+bool replace_method(PyObject *type, const char *name, void *hook, void *original);
+const char *own_frame(void);
+
+/* These accept a stale thread state. */
+bool is_running_python(PyThreadState *state);
+bool holds_gil(PyThreadState *state);
+unsigned long native_id_of(PyThreadState *state);
+
+enum thread_activity {
+    ACTIVITY_UNKNOWN, ACTIVITY_RUNNABLE, ACTIVITY_WAITS_FOR_GIL, ACTIVITY_WAITS_ON_FUTEX, ACTIVITY_SLEEPS,
+};
+enum thread_activity activity_of(pid_t tid);
+enum thread_activity activity_or_state_of(pid_t tid);
+
+/* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a caller
+ * that holds the GIL at a point where Python code could run. */
+enum access { READ_SAFELY, READ_DIRECTLY };
+void begin_peeking(enum access access);
+bool peek(uintptr_t address, void *target, size_t size);
+bool peek_frame(uintptr_t address, void *target, size_t size);
+uintptr_t peek_innermost_frame(PyThreadState *state);
+uintptr_t peek_context(PyThreadState *state);
+uintptr_t peek_variable(uintptr_t context, struct variable variable); /* the value's address, or 0 */

@@ -1,0 +1,46 @@
+#pragma once
+
+#include "system.h"
+
+#define SPAN_SIZE 24
+
+/* `decoding/events.py` documents the fields of each kind. The kinds from EVENT_CPU on are samples. */
+enum event_kind {
+    EVENT_RESET, EVENT_TEXT, EVENT_NAME, EVENT_FUNCTION, EVENT_DEFINITION, EVENT_SITE,
+    EVENT_CALL, EVENT_QUERY, EVENT_METER, EVENT_INTERVAL, EVENT_THREAD_NAME, EVENT_CPU_TIME, EVENT_SHRINK,
+    EVENT_WALL_AGAIN,
+    EVENT_CPU, EVENT_CALLER, EVENT_NATIVE, EVENT_WALL, EVENT_TASK, EVENT_STALL, EVENT_ALLOCATION, EVENT_LOCK_WAIT,
+    EVENT_LOCK_HOLD, EVENT_EXCEPTION,
+};
+
+struct call_identity {
+    uint64_t id;                   /* 0: no call is running */
+    uint32_t labels, outer_labels; /* definitions: its own labels so far, and those of the enclosing calls */
+};
+
+struct event {
+    uint8_t kind, has_span; /* if so, the payload begins with the trace id and the span id */
+    uint16_t detail;
+    uint32_t payload_size, thread, labels;
+    struct call_identity call;
+    int64_t value, count;
+    uint64_t reference;
+    char payload[]; /* padded to a multiple of 8 bytes */
+};
+
+extern atomic_bool is_recording;
+extern uint32_t log_generation; /* changes with each new log, whose reader knows nothing of the earlier ones */
+
+/* Signal handlers use `log_try_lock`. Unlocking publishes the appended events. */
+void log_lock(void);
+bool log_try_lock(void);
+void log_unlock(void);
+void log_reset_after_fork(void);
+
+/* The following need the lock. */
+int log_open(void); /* replaces the log; returns a file descriptor for its reader, or -1 */
+void log_close(void);
+/* Both return NULL if the log is full or closed. The other fields of the event are zero. */
+struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size);
+struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload, size_t size);
+uint64_t log_bytes_read(void);

@@ -1,0 +1,136 @@
+/* The sampling thread, which never needs the GIL. It takes the wall-clock samples, polls event loops and the threads
+ * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load. */
+#include "scheduler.h"
+
+#include "counted.h"
+#include "cpu.h"
+#include "crowding.h"
+#include "memory.h"
+#include "missed.h"
+#include "stacks.h"
+#include "stalls.h"
+#include "wall.h"
+
+#include <pthread.h>
+
+/* Wall time is sampled less often where it would use more than this share of a core. */
+#define MAX_CPU_SHARE 0.0015
+#define MAX_PAUSE_NS (250 * MILLISECOND)
+#define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
+#define WINDOW_NS (500 * MILLISECOND)
+#define INTERVAL_NS SECOND
+#define MAX_UNREAD_INTERVALS 5
+/* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
+#define POLLING_PER_CPU_TIME 5
+
+struct hidden_thread sampling_thread;
+
+/* The period over which the load is measured. */
+struct window {
+    int64_t start, own_ns, process_ns; /* the time and both CPU clocks when it began */
+    int64_t sleeps;                    /* of the other threads, when it began */
+    int64_t cycles, cycles_ns;         /* wall-clock cycles, and their CPU time */
+};
+
+static struct {
+    int64_t period_ns, pause_ns; /* between two cycles: as configured, and as affordable */
+    int64_t interval_start, scanned_at_ns;
+    struct window window;
+    double utilization;
+    uint64_t bytes_read;
+    int unread_intervals;
+    void (*on_abandoned)(void);
+} state;
+
+static struct window open_window(int64_t now) {
+    return (struct window){.start = now, .own_ns = read_clock(CLOCK_THREAD_CPUTIME_ID),
+                           .process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID), .sleeps = count_sleeps()};
+}
+
+static void adapt_rates(int64_t now) {
+    struct window ended = state.window, next = state.window = open_window(now);
+    int64_t own_ns = next.own_ns - ended.own_ns, cpu_ns = next.process_ns - ended.process_ns - own_ns;
+    state.utilization = (double)cpu_ns / (double)(now - ended.start);
+    log_lock();
+    set_cpu_utilization(state.utilization);
+    /* At most until the end of the next window, which may be one pause late. */
+    if (is_in_step_with_ticks(ended.start, now, cpu_ns, next.sleeps - ended.sleeps))
+        sample_twice_until(now + Py_MIN(POLLING_PER_CPU_TIME * cpu_ns, WINDOW_NS + MAX_PAUSE_NS));
+    log_unlock();
+    int64_t affordable_ns = (int64_t)((double)ended.cycles_ns / (double)ended.cycles / MAX_CPU_SHARE);
+    state.pause_ns = Py_MAX(state.period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));
+}
+
+void end_interval(void) {
+    log_thread_times();
+    struct event *event = log_append(EVENT_INTERVAL, 0, 0);
+    if (event) event->value = read_clock(CLOCK_MONOTONIC);
+    stacks_expire();
+    renew_budgets();
+    renew_allocation_budget();
+}
+
+static void next_interval(int64_t now) {
+    log_lock();
+    register_python_threads();
+    end_interval();
+    uint64_t bytes_read = log_bytes_read();
+    log_unlock();
+    state.interval_start = now;
+    state.unread_intervals = bytes_read == state.bytes_read ? state.unread_intervals + 1 : 0;
+    state.bytes_read = bytes_read;
+    if (state.unread_intervals && state.unread_intervals % MAX_UNREAD_INTERVALS == 0) state.on_abandoned();
+}
+
+static void run_cycle(int64_t now) {
+    int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+    log_lock();
+    keep_timer_signal(0);
+    int64_t unexplained_ns = update_cpu_clocks(now);
+    log_unlock();
+    sample_wall_time(now);
+    state.window.cycles++;
+    state.window.cycles_ns += read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns;
+    if (unexplained_ns - state.scanned_at_ns > UNEXPLAINED_BEFORE_SCAN_NS) {
+        state.scanned_at_ns = unexplained_ns;
+        register_unknown_threads();
+    }
+    if (now - state.window.start >= WINDOW_NS) adapt_rates(now);
+    if (now - state.interval_start >= INTERVAL_NS) next_interval(now);
+}
+
+/* Returns the time until the next poll. */
+static int64_t poll_threads(int64_t now) {
+    log_lock();
+    int64_t pause_ns = poll_missed_threads(now, state.utilization < MAX_CROWDED_UTILIZATION);
+    log_unlock();
+    return jittered(pause_ns);
+}
+
+static void *sample_until_stopped(void *unused) {
+    (void)unused;
+    pthread_setname_np(pthread_self(), "phlare-sampler");
+    register_this_thread(true);
+    int64_t now = read_clock(CLOCK_MONOTONIC), cycle_due = now + jittered(state.pause_ns), threads_due = now;
+    state.window = open_window(state.interval_start = now);
+    start_polling(now);
+    for (int64_t due = now; sleep_unless_stopped(&sampling_thread, due - now);) {
+        now = read_clock(CLOCK_MONOTONIC);
+        if (now >= cycle_due) {
+            run_cycle(now);
+            cycle_due = now + jittered(state.pause_ns);
+            threads_due = now;
+        }
+        if (now >= threads_due) threads_due = now + poll_threads(now);
+        int64_t loops_due = poll_loops(now);
+        due = Py_MIN(Py_MIN(cycle_due, threads_due), loops_due);
+    }
+    return NULL;
+}
+
+bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {
+    memset(&state, 0, sizeof state);
+    state.period_ns = state.pause_ns = Py_MIN(wall_period_ns, INTERVAL_NS);
+    state.on_abandoned = on_abandoned;
+    return start_hidden_thread(&sampling_thread, sample_until_stopped);
+}

@@ -1,0 +1,36 @@
+#pragma once
+
+#include "interpreter.h"
+#include "log.h"
+
+/* `schemas.py` has the same values. */
+#define MAX_FRAMES 256
+#define ROOT_FRAMES 64
+/* A deeper stack loses its root too. This also ends the walk of a damaged stack. */
+#define MAX_DEPTH 4096
+
+/* The beginning of a `Call` object. Its identity changes only under the lock. */
+struct call_head { PyObject_HEAD struct call_identity identity; };
+extern PyTypeObject *call_type;
+
+bool stacks_open(void);
+void add_renderer(PyObject *code);             /* see `template_frames.py`; needs the GIL */
+uint32_t template_line_of(const char *frame); /* the definition of the node that a frame renders, or 0 */
+
+/* The following need the lock. */
+void stacks_reset(void); /* forgets all functions */
+void stacks_expire(void);
+void forget_function(uintptr_t code);
+/* Appends an event with the stack, labels, call and span of `state`, which may be NULL or belong to another thread.
+ * Returns NULL if the stack is inconsistent or the log is full. */
+struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access);
+
+/* The steps of `log_stack`, for stacks that are not a thread's. */
+void begin_stack(enum access access);
+void add_frame(const char *frame);      /* the caller of the frame that was added last */
+bool add_frames_from(uintptr_t frame); /* with all its callers */
+struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
+
+struct call_identity peek_call(uintptr_t context);
+struct call_identity log_call_labels(struct call_identity call); /* returns the value for `event.call` */
+bool log_string(enum event_kind kind, uintptr_t string); /* 0 is the empty string */

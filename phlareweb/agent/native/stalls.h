@@ -1,0 +1,16 @@
+#pragma once
+
+#include "system.h"
+
+extern atomic_bool is_polling_loops;
+
+int64_t poll_loops(int64_t now); /* if that is due; returns when it is due next */
+bool has_loops(void);
+void stalls_reset(void);
+/* The following need the GIL. The caller keeps both objects alive until it replaces or unwatches the loop. `is_running`
+ * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. */
+void watch_loop(PyObject *object, PyObject *is_running, int64_t poll_period_ns, bool is_caller_in_callback);
+void unwatch_loop(pid_t tid);
+void check_loops(void);
+bool runs_loop(PyThreadState *state);
+bool is_running_loop(PyObject *object);

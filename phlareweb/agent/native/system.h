@@ -1,0 +1,60 @@
+#pragma once
+
+#define Py_LIMITED_API 0x030B0000
+#define PY_SSIZE_T_CLEAN
+#include <Python.h>
+
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define MICROSECOND ((int64_t)1000)
+#define MILLISECOND (1000 * MICROSECOND)
+#define SECOND (1000 * MILLISECOND)
+#define NEVER (3600 * SECOND)
+
+#ifdef __GLIBC__ /* which otherwise calls malloc at a thread's first access */
+#define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
+#else
+#define THREAD_LOCAL __thread
+#endif
+
+static inline uint64_t hash_bits(uint64_t value, int bits) { return value * 0x9E3779B97F4A7C15 >> (64 - bits); }
+
+/* The kernel's encoding of a thread's clocks; 0 is the calling thread. pthread_getcpuclockid is undefined for a thread
+ * that has ended. The tick clock, CPUCLOCK_PROF, advances in whole ticks. */
+static inline clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
+static inline clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
+
+extern pid_t process_id;
+
+void system_reset(void);             /* once per process, before any other function */
+int64_t read_clock(clockid_t clock); /* nanoseconds, or -1 */
+pid_t current_tid(void);
+double random_fraction(void); /* in [0, 1) */
+int64_t round_randomly(double value);
+int64_t jittered(int64_t mean); /* so that samples do not fall into step with a loop of the program */
+void *map_zeroed(size_t size);  /* NULL on failure */
+void reset_to_zero(void *mapping, size_t size);
+/* These fail without a crash if the address is invalid. */
+bool read_memory(uintptr_t address, void *target, size_t size);
+bool write_memory(void *address, const void *source, size_t size);
+uintptr_t read_word(uintptr_t address);                                      /* 0 on failure */
+bool read_thread_file(pid_t tid, const char *name, char *text, size_t size); /* in /proc/self/task */
+
+/* A thread that receives none of the program's signals. */
+struct hidden_thread {
+    pthread_t handle;
+    bool exists;
+    atomic_int is_stopping, is_woken;
+};
+
+bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *));
+bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns); /* returns false if it must end */
+void wake_hidden_thread(struct hidden_thread *thread);
+void join_hidden_thread(struct hidden_thread *thread);

@@ -1,0 +1,269 @@
+/* Wall-clock samples of suspended asyncio tasks and greenlets, which are in no thread's stack.
+ *
+ * Their thread takes the GIL, so that the objects stand still. It only follows existing references: it creates no
+ * object, frees none and runs no Python code. It therefore cannot trigger a garbage collection or call a mock.
+ */
+#include "tasks.h"
+
+#include "stacks.h"
+#include "stalls.h"
+#include "threads.h"
+
+#include <pthread.h>
+
+/* One cycle samples about this many tasks at most, and these represent the others. */
+#define MAX_TASKS 50
+#define MAX_CPU_SHARE 0.001
+#define MAX_PAUSE_NS (500 * MILLISECOND)
+#define MAX_BUSY_CALLS 512
+enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
+
+struct hidden_thread task_thread;
+
+static int64_t period_ns;
+static PyTypeObject *task_type, *future_type;
+static PyObject *task_set, *greenlet_set; /* of weak references; or None */
+static struct { PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context; } names;
+/* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
+static int task_list_offset;
+static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
+static atomic_bool has_state, has_greenlets;
+
+static struct {
+    int64_t at, elapsed_ns;
+    uint64_t tasks, stride;
+    uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
+    int busy_count;
+} cycle;
+
+static void visit_referents(PyObject *object, visitproc visit, void *argument) {
+    traverseproc traverse = (traverseproc)PyType_GetSlot(Py_TYPE(object), Py_tp_traverse);
+    if (traverse) traverse(object, visit, argument);
+}
+
+/* Returns a reference that is borrowed from `object`, or NULL. The attribute must be implemented in C. */
+static PyObject *attribute(PyObject *object, PyObject *name) {
+    PyObject *value = PyObject_GenericGetAttr(object, name);
+    if (value) Py_DECREF(value);
+    else PyErr_Clear();
+    return value == Py_None ? NULL : value;
+}
+
+/* Returns the attribute with the object that a generator or coroutine waits for; NULL for other types. */
+static PyObject *awaited_attribute(PyObject *object) {
+    if (Py_TYPE(object) == python.coroutine_type) return names.cr_await;
+    if (Py_TYPE(object) == python.async_generator_type) return names.ag_await;
+    return Py_TYPE(object) == python.generator_type ? names.gi_yieldfrom : NULL;
+}
+
+/* Stores `object` if it has a frame, or else the generator or coroutine that it wraps. */
+static int find_generator(PyObject *object, void *found) {
+    static const char *const wrappers[] = {
+        "async_generator_asend", "async_generator_athrow", "coroutine_wrapper", "anext_awaitable",
+    };
+    if (awaited_attribute(object)) *(PyObject **)found = object;
+    for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
+        if (strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), wrappers[index]) == 0)
+            visit_referents(object, find_generator, found);
+    return *(PyObject **)found != NULL;
+}
+
+/* Fills `chain` from a suspended coroutine. Returns the number of frames. */
+static int find_awaiting_frames(PyObject *coroutine) {
+    int depth = 0;
+    while (coroutine && depth < MAX_DEPTH) {
+        PyObject *awaited = attribute(coroutine, awaited_attribute(coroutine));
+        if (!awaited) break;
+        chain[depth++] = (const char *)coroutine + layout.generator_frame;
+        coroutine = NULL;
+        find_generator(awaited, &coroutine);
+    }
+    return depth;
+}
+
+struct task_fields { PyObject *context, *coroutine, *name, *dict; bool is_in_running_loop, waits_for_tasks; };
+
+/* The fields are recognized by their types, because their offsets differ between versions. */
+static int find_task_field(PyObject *value, void *argument) {
+    struct task_fields *fields = argument;
+    PyTypeObject *type = Py_TYPE(value);
+    if (type == python.context_type) fields->context = fields->context ? fields->context : value;
+    else if (type == python.coroutine_type) fields->coroutine = value;
+    else if (type == &PyUnicode_Type) fields->name = fields->name ? fields->name : value;
+    else if (type == &PyDict_Type) fields->dict = value;
+    else if (is_running_loop(value)) fields->is_in_running_loop = true;
+    /* A subclass of Future is a task or the result of `gather`. */
+    else if (type != future_type && PyType_IsSubtype(type, future_type)) fields->waits_for_tasks = true;
+    return 0;
+}
+
+/* All tasks of a call are chosen together, because they share its wall time. */
+static bool is_chosen(PyObject *task, PyObject *context) {
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    uint64_t call = peek_call((uintptr_t)context).id;
+    log_unlock();
+    if (hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride) return false;
+    for (int index = 0; call && index < cycle.busy_count; index++)
+        if (cycle.busy_calls[index] == call) return false;
+    return true;
+}
+
+static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
+    if (!log_string(EVENT_NAME, (uintptr_t)name)) return;
+    struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
+    if (!event) return;
+    event->value = cycle.elapsed_ns * (int64_t)cycle.stride;
+    event->count = (int64_t)cycle.stride;
+    event->reference = (uint64_t)cycle.at;
+    event->detail = waits_for_tasks;
+}
+
+static void sample_task(PyObject *task) {
+    struct task_fields fields = {0};
+    visit_referents(task, find_task_field, &fields);
+    if (!fields.coroutine && fields.dict) visit_referents(fields.dict, find_task_field, &fields); /* a Python class */
+    if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
+    if (attribute(fields.coroutine, names.cr_suspended) != Py_True) return;
+    int depth = find_awaiting_frames(fields.coroutine);
+    log_lock();
+    begin_stack(READ_DIRECTLY);
+    while (depth--) add_frame(chain[depth]);
+    log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, fields.waits_for_tasks);
+    log_unlock();
+}
+
+static void sample_greenlet(PyObject *greenlet) {
+    PyObject *frame = attribute(greenlet, names.gr_frame); /* None unless it is suspended */
+    if (!frame || Py_TYPE(frame) != python.frame_type) return;
+    PyObject *context = attribute(greenlet, names.gr_context);
+    if (!is_chosen(greenlet, context)) return;
+    log_lock();
+    begin_stack(READ_DIRECTLY);
+    if (add_frames_from(word_at(frame, FRAME_OBJECT_FRAME))) log_task(context, NULL, false);
+    log_unlock();
+}
+
+static void count_task(PyObject *Py_UNUSED(task)) { cycle.tasks++; }
+
+static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
+    PyObject *reference;
+    Py_hash_t hash;
+    for (Py_ssize_t position = 0; set != Py_None && python.next_in_set(set, &position, &reference, &hash) > 0;) {
+        PyObject *object = (PyObject *)word_at(reference, WEAK_REFERENCE_OBJECT);
+        if (object != Py_None && Py_REFCNT(object) > 0) function(object);
+    }
+}
+
+static uintptr_t task_of_link(uintptr_t link) { return link + 2 * sizeof link - word_at(task_type, TYPE_BASIC_SIZE); }
+
+/* The list's offset changes between patch releases. It is the word that points to a task which points back. */
+static void find_task_list(uintptr_t state) {
+    for (int offset = 0; offset < MAX_THREAD_STATE_SIZE && !task_list_offset; offset += sizeof state) {
+        uintptr_t link = read_word(state + offset);
+        if (link && read_word(link + sizeof link) == state + offset &&
+            read_word(task_of_link(link) + OBJECT_TYPE) == (uintptr_t)task_type)
+            task_list_offset = offset;
+    }
+}
+
+static void for_each_task(void (*function)(PyObject *)) {
+    if (!task_type) return;
+    for_each_in_set(task_set, function);
+    if (Py_Version < 0x030E0000) return;
+    uintptr_t state = (uintptr_t)python.first_thread(profiled_interpreter);
+    for (; state; state = read_word(state + THREAD_NEXT)) {
+        if (!task_list_offset && runs_loop((PyThreadState *)state)) find_task_list(state);
+        uintptr_t head = state + task_list_offset, link = task_list_offset ? read_word(head) : 0;
+        for (; link && link != head; link = word_at((void *)link, 0))
+            if (Py_REFCNT((PyObject *)task_of_link(link)) > 0) function((PyObject *)task_of_link(link));
+    }
+}
+
+static void find_busy_calls(void) {
+    log_lock();
+    FOR_EACH_THREAD(thread) {
+        bool may_be_busy = thread->meter.is_running || thread->wall.has_call || cycle.at - thread->active_at < SECOND;
+        if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
+        begin_peeking(READ_SAFELY);
+        uint64_t call = peek_call(peek_context(thread->state)).id;
+        if (call) cycle.busy_calls[cycle.busy_count++] = call;
+    }
+    log_unlock();
+}
+
+static void run_cycle(PyThreadState *state) {
+    int64_t now = read_clock(CLOCK_MONOTONIC);
+    cycle.elapsed_ns = now - cycle.at;
+    cycle.at = now;
+    cycle.tasks = cycle.busy_count = 0;
+    if (!has_greenlets && !has_loops()) return;
+    find_busy_calls(); /* a task that is running now has often been suspended by the time that the GIL is free */
+    PyEval_RestoreThread(state);
+    find_busy_calls();
+    check_loops();
+    for_each_task(count_task);
+    for_each_in_set(greenlet_set, count_task);
+    cycle.stride = cycle.tasks / MAX_TASKS + 1;
+    for_each_task(sample_task);
+    for_each_in_set(greenlet_set, sample_greenlet);
+    PyEval_SaveThread();
+}
+
+static void *sample_until_stopped(void *unused) {
+    (void)unused;
+    pthread_setname_np(pthread_self(), "phlare-tasks");
+    register_this_thread(true);
+    PyThreadState *state = PyThreadState_New(profiled_interpreter);
+    has_state = true;
+    if (!state) return NULL;
+    cycle.at = read_clock(CLOCK_MONOTONIC);
+    for (int64_t pause_ns = period_ns; sleep_unless_stopped(&task_thread, jittered(pause_ns));) {
+        int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+        run_cycle(state);
+        int64_t affordable_ns = (int64_t)((double)(read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns) / MAX_CPU_SHARE);
+        pause_ns = Py_MIN(Py_MAX(period_ns, (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);
+    }
+    PyEval_RestoreThread(state);
+    PyThreadState_Clear(state);
+    python.delete_current_thread();
+    return NULL;
+}
+
+bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
+#define INTERN(name) (names.name || (names.name = PyUnicode_InternFromString(#name)))
+    if (!(INTERN(cr_suspended) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) && INTERN(gr_frame) &&
+          INTERN(gr_context)))
+        return false;
+    period_ns = Py_MIN(period, MAX_PAUSE_NS);
+    task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
+    future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;
+    task_set = Py_NewRef(PySet_CheckExact(tasks) ? tasks : Py_None);
+    greenlet_set = Py_NewRef(PySet_CheckExact(greenlets) ? greenlets : Py_None);
+    if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;
+    if (!is_recording || task_thread.exists) return true;
+    has_state = false;
+    if (!start_hidden_thread(&task_thread, sample_until_stopped)) return PyErr_SetFromErrno(PyExc_OSError);
+    /* Creating a thread state takes a lock that Python 3.11 does not reset in time in a fork. tracemalloc needs the GIL
+     * meanwhile. */
+    Py_BEGIN_ALLOW_THREADS
+    while (!has_state) nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
+    Py_END_ALLOW_THREADS
+    return true;
+}
+
+static PyCFunction original_set_name;
+static PyObject *on_rename;
+
+static PyObject *set_name(PyObject *task, PyObject *name) {
+    PyObject *result = original_set_name(task, name);
+    if (!result || !is_recording || !is_in_profiled_interpreter()) return result;
+    Py_XDECREF(PyObject_CallFunctionObjArgs(on_rename, task, NULL));
+    if (!ignore_error()) Py_CLEAR(result);
+    return result;
+}
+
+bool hook_task_names(PyObject *type, PyObject *callback) {
+    on_rename = Py_NewRef(callback);
+    return replace_method(type, "set_name", set_name, &original_set_name);
+}

@@ -1,0 +1,65 @@
+#pragma once
+
+#include "timers.h"
+
+#define MAX_THREADS 8192
+
+struct thread {
+    pid_t tid; /* 0: the slot is free */
+    bool is_profiler, waits_for_lock;
+    struct cpu_timer timer;
+    PyThreadState *state;      /* may be stale; NULL for a library's own thread */
+    unsigned long state_owner; /* `native_id_of(state)` while `state` is valid */
+    int64_t cpu_ns, unreported_ns;
+    int64_t active_at; /* when its CPU clock was last seen to advance */
+    int ticks, stride; /* ticks since the last CPU sample, and between two samples */
+    int64_t ticked_ns; /* its tick clock at the last timer signal */
+    int64_t samples;
+    struct tick_audit {
+        int64_t cpu_ns, ticked_ns; /* both clocks at the last comparison */
+        int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
+        int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
+    } audit;
+    struct core_waits { int64_t waited_ns, turns; } core_waits; /* at the last reading */
+    struct meter {
+        uint64_t call;
+        int64_t used_ns, since_ns; /* not yet logged; the CPU clock when that was updated */
+        bool is_running;
+        /* The meter and the context disagree about the call. A sample would move a whole sampling period into or out of
+         * a route whose other time is exact, so none is taken. */
+        atomic_bool is_switching;
+    } meter;
+    struct wall_sample {
+        int64_t at, cpu_ns; /* both clocks at the last sample */
+        bool is_logged, has_call;
+        int64_t repeated_ns, repeats; /* not yet logged */
+    } wall;
+};
+
+extern struct thread *threads;
+extern int thread_slots; /* slots in use are below this index */
+
+#define FOR_EACH_THREAD(thread) \
+    for (struct thread *thread = threads; thread < threads + thread_slots; thread++) \
+        if (thread->tid && !thread->is_profiler)
+
+bool threads_open(void (*on_exit)(struct thread *));
+void threads_reset_after_fork(void);
+struct thread *this_thread(void); /* NULL unless it has registered itself */
+struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
+void register_unknown_threads(void);
+
+/* The following need the lock. */
+void threads_start(void);
+void threads_stop(void);
+void register_python_threads(void);
+void set_thread_state(struct thread *thread, PyThreadState *state);
+bool has_thread_state(struct thread *thread);
+bool update_cpu_clock(struct thread *thread, int64_t now); /* returns false if the thread has ended */
+int64_t update_cpu_clocks(int64_t now); /* returns the CPU time so far that no registered thread explains */
+void log_thread_times(void);
+void log_repeated_wall_time(struct thread *thread, int64_t cycle);
+void keep_timer_signal(int wanted_by_program);
+void switch_meter(struct thread *thread, uint64_t call); /* of the calling thread; 0 pauses it */
+int64_t take_metered_time(struct thread *thread);
+void log_metered_time(struct thread *thread);

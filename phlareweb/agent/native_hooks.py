@@ -1,0 +1,76 @@
+"""Connects the C extension to signals, locks, exceptions, the garbage collector and the allocators."""
+
+from __future__ import annotations
+
+import _signal  # type: ignore[import-not-found]
+import _thread
+import gc
+import sys
+import threading
+from contextlib import suppress
+from functools import wraps
+from typing import Any
+
+from phlareweb.agent import _native
+from phlareweb.agent.config import AgentConfig, LockLabel
+from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.import_hooks import ImportHooks
+from phlareweb.agent.lock_sites import creation_site
+
+#: Of the two ids of ``sys.monitoring`` that are not reserved for a kind of tool, the one that is tried last.
+_MONITORING_TOOL = 4
+
+
+def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
+    """Install all hooks. They stay installed, also in forks, and do nothing while the extension is not recording."""
+    _hook_signals()
+    _hook_locks(config.lock_label)
+    _hook_exceptions()
+    gc.callbacks.append(_native.on_collection)
+    if config.memory:
+        _hook_allocators(import_hooks)
+
+
+def _hook_signals() -> None:
+    """Wrap ``signal.signal``, so that the timers move to another signal when the program takes theirs."""
+    set_handler = _signal.signal
+
+    @wraps(set_handler)
+    def signal(number: Any, handler: Any, /) -> Any:
+        # SIGURG may be reset: it is then ignored until the sampler claims it again.
+        if type(number) is int and 0 < number < _signal.NSIG and (number, handler) != (_signal.SIGURG, _signal.SIG_DFL):
+            _native.yield_signal(number)
+        return set_handler(number, handler)
+
+    _signal.signal = signal
+
+
+def _hook_locks(label: LockLabel) -> None:
+    # Conditions, events and queues wait on locks by design, and imports are not the program's contention.
+    ignored = (vars(threading), vars(sys.modules["_frozen_importlib"]))
+    if not _native.hook_locks(
+        _thread.LockType, _thread.RLock, ignored, creation_site if label is LockLabel.CREATION else None
+    ):
+        report_once("locks are not profiled: this build of Python does not allow it")
+
+
+def _hook_exceptions() -> None:
+    if sys.version_info >= (3, 12):
+        with suppress(ValueError):  # another tool has the id
+            sys.monitoring.use_tool_id(_MONITORING_TOOL, "phlare")
+            sys.monitoring.register_callback(_MONITORING_TOOL, sys.monitoring.events.RAISE, _native.on_raise)
+            sys.monitoring.set_events(_MONITORING_TOOL, sys.monitoring.events.RAISE)
+
+
+def _hook_allocators(import_hooks: ImportHooks) -> None:
+    def hook_numpy(numpy: Any) -> None:
+        core = sys.modules.get("numpy._core._multiarray_umath") or sys.modules["numpy.core._multiarray_umath"]
+        # The table of the C API has the allocator since 1.22, and a new major version may rearrange it.
+        version = tuple(map(int, numpy.__version__.split(".")[:2]))
+        if not (1, 22) <= version < (3, 0) or not _native.hook_numpy(core._ARRAY_API):
+            report_once(f"the arrays of NumPy {numpy.__version__} are shown as resident memory without a stack")
+
+    if _native.hook_allocators():
+        import_hooks.register("numpy", hook_numpy)
+    else:
+        report_once("allocations are not profiled: Python's allocators cannot be hooked")

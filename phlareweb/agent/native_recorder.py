@@ -1,0 +1,180 @@
+"""Records a process with the C extension, which writes an event log that the uploader reads."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from os import close  # bound early, so that the program's mock is not called
+from typing import Any
+
+from phlareweb.agent import _native
+from phlareweb.agent.calls import current_call, failure_stack
+from phlareweb.agent.config import AgentConfig, Clock
+from phlareweb.agent.decoding.events import EventDecoder
+from phlareweb.agent.decoding.ring import RingReader
+from phlareweb.agent.decoding.symbols import is_profiler_frame
+from phlareweb.agent.delivery import protocol
+from phlareweb.agent.delivery.channel import Channel, report_once
+from phlareweb.agent.import_hooks import ImportHooks
+from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
+from phlareweb.agent.layout import LAYOUTS
+from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.native_hooks import install_hooks
+from phlareweb.agent.native_ids import DefinitionIds, describe_labels, describe_templates, serialized
+from phlareweb.agent.queries import awaiting
+from phlareweb.agent.recorder import Recorder
+from phlareweb.agent.schemas import POLLS_PER_THRESHOLD
+from phlareweb.agent.spans import current_span
+from phlareweb.agent.stacks import stack_of
+from phlareweb.agent.tasks import TaskNames, follow_rename
+
+_MAX_STATEMENTS = 10_000
+
+
+class _CallLabelIds(DefinitionIds):
+    def __init__(self, loops: RunningLoops) -> None:
+        super().__init__(MAX_CALL_LABEL_SETS, "there are more than {} routes and tasks: further ones are not counted")
+        self._loops = loops
+
+    def __missing__(self, value: Any) -> int:
+        self._loops.discover()  # a first request may be the only sign of a loop that started unnoticed
+        return super().__missing__(value)
+
+
+class NativeRecorder(Recorder):
+    """Covers all threads, suspended tasks, locks, allocations and exceptions."""
+
+    def __init__(
+        self,
+        config: AgentConfig,
+        channel: Channel,
+        import_hooks: ImportHooks,
+        loops: RunningLoops,
+        tasks: TaskNames,
+        ensure_started: Callable[[], None],
+    ) -> None:
+        """Raises OSError if the C extension does not support this interpreter."""
+        if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
+            raise OSError("this version of Python is not supported yet")
+        _native.open(layout, current, current_span, current_call)
+        _native.hook_calls(
+            _CallLabelIds(loops),
+            DefinitionIds(_MAX_STATEMENTS, "there are more than {} SQL statements: further ones are not shown"),
+            with_defaults,
+            lambda cause: serialized(failure_stack(cause)),
+            awaiting,
+            ensure_started,
+            self._reattach,
+        )
+        if not (_measure_layout() and _reads_stacks_correctly()):
+            raise OSError("this build of Python has an unknown memory layout")
+        self.begin_call, self.count_query, self.call_site = _native.begin_call, _native.count_query, _native.call_site
+        self._config, self._channel, self._import_hooks = config, channel, import_hooks
+        self._loops, self._tasks = loops, tasks
+        self._cpu_period_ns = 10**9 // config.sample_rate_hz
+        # Unless it is the main profile, wall time gets a fifth of the rate.
+        self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 5)
+        self._loop_checks: dict[int, object] = {}  #: by thread; the extension borrows them
+        self._has_hooks = self._watches_asyncio = False
+
+    @property
+    def own_threads(self) -> int:  # type: ignore[override]
+        return _native.count_threads()
+
+    def start(self) -> None:
+        try:
+            self._attach()
+            _native.start(self._cpu_period_ns, self._wall_period_ns)
+        except BaseException:
+            _native.stop()
+            raise
+        if not self._has_hooks:
+            self._has_hooks = True
+            NO_LABELS.observe(describe_labels)
+            describe_templates()
+            install_hooks(self._config, self._import_hooks)
+        self._watches_asyncio = False
+        self._loops.restart(self)
+        self._tasks.on_first_greenlet = self._watch_tasks
+        if self._tasks.greenlets:
+            self._watch_tasks()
+
+    flush = staticmethod(_native.flush)
+    stop = staticmethod(_native.stop)
+    ensure_thread = staticmethod(_native.register_thread)
+    prepare_hard_exit = staticmethod(_native.ignore_sigterm)
+
+    def add_thread(self, name: str) -> None:
+        _native.name_thread(threading.get_native_id(), name)
+        _native.register_thread()
+
+    def watch_loop(self, is_in_callback: bool, /) -> None:
+        """See :class:`LoopWatcher`."""
+        loop = self._loops.asyncio._get_running_loop()
+        # A loop that started unnoticed also stops unnoticed. uvloop's own method runs no Python code.
+        compiled: Any = getattr(sys.modules.get("uvloop.loop"), "Loop", ())
+        is_running = compiled.is_running.__get__(loop) if is_in_callback and isinstance(loop, compiled) else None
+        _native.watch_loop(loop, is_running, self._config.stall_ms * 10**6 // POLLS_PER_THRESHOLD, is_in_callback)
+        self._loop_checks[threading.get_native_id()] = is_running
+        if not self._watches_asyncio:
+            self._watches_asyncio = True
+            self._watch_tasks()
+
+    def unwatch_loop(self, thread: int, /) -> None:
+        """See :class:`LoopWatcher`."""
+        _native.unwatch_loop(thread)
+        self._loop_checks.pop(thread, None)
+
+    def _watch_tasks(self) -> None:
+        module = vars(self._loops.asyncio.tasks) if self._loops.asyncio else {}
+        if (task_type := module.get("_CTask")) is not None:
+            _native.hook_task_names(task_type, follow_rename)
+        tasks = getattr(module.get("_scheduled_tasks", module.get("_all_tasks")), "data", None)
+        greenlets = vars(self._tasks.greenlets)["data"]
+        _native.watch_tasks(2 * self._wall_period_ns, task_type, tasks, greenlets)
+
+    def _attach(self) -> None:
+        """Begin a new log, and pass it to the uploader. Raises OSError."""
+        descriptor = _native.open_log()
+        try:
+            self._channel.open({protocol.EVENT_LOG: descriptor})
+        finally:
+            close(descriptor)
+        for thread in threading.enumerate():
+            if thread.native_id:
+                _native.name_thread(thread.native_id, thread.name)
+        # In a fork, `threading` may still have the id of the parent's thread.
+        _native.name_thread(threading.get_native_id(), "MainThread")
+
+    def _reattach(self) -> None:
+        """Start another uploader if the previous one was killed."""
+        try:
+            self._attach()
+        except OSError as error:
+            report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
+
+
+def _measure_layout() -> bool:
+    def measure(holder: list[Iterator[bool]]) -> Iterator[bool]:
+        yield _native.measure_layout(holder.pop(), holder, sys._getframe())
+
+    generators: list[Iterator[bool]] = []
+    generators.append(measure(generators))
+    return next(generators[0])
+
+
+def _reads_stacks_correctly() -> bool:
+    """Return whether the C extension reads the same stack and labels as Python itself reports."""
+    descriptor, decoder, labels = _native.open_log(), EventDecoder(), ActiveLabels((("probe", ""),))
+    describe_labels(labels)
+    token = current.set(labels)
+    try:
+        _, (leaf, *callers) = _native.probe(), stack_of(sys._getframe())
+        decoder.decode(RingReader(descriptor).read())
+    finally:
+        current.reset(token)
+        close(descriptor)
+    stack = (leaf, *[frame for frame in callers if not is_profiler_frame(frame)])
+    seen = [(event.stack, decoder.definitions[event.labels], event.detail) for event in decoder.current.events]
+    return seen == [(stack, (labels.pairs, False), 1)]
