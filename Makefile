@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers contract bench bench-ui soak model replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers contract bench bench-ui soak model replay fuzz browser pythons cpython-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -133,6 +133,24 @@ replay: $(VENV)/dev.stamp  ## Replay a log of 1 GiB and compare its memory with 
 fuzz: $(VENV)/dev.stamp  ## Feed damaged and random input for longer than the tests do
 	HYPOTHESIS_PROFILE=fuzz $(PYTEST) tests/fuzz
 	$(BIN)/python -m tests.fuzz.long_run $(ARGS)
+
+# The builds of Python that tests/integration/agent/test_interpreters.py profiles. CONDA may also be conda or mamba.
+CONDA ?= micromamba
+pythons: $(foreach version,3.10 3.12 3.14 3.14t,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
+
+$(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
+	$(CONDA) create --quiet --yes --override-channels --channel conda-forge --prefix "$(CURDIR)/$(VENV)/pythons/$*" \
+		$(if $(filter %t,$*),python-freethreading=$(*:t=),python=$*)
+
+cpython-tests: $(VENV)/dev.stamp  ## Run CPython's own tests with and without the profiler, e.g. ARGS="--python python3.13 gc sys"
+	$(BIN)/python -m tests.cpython $(ARGS)
+
+wheels: $(VENV)/wheels.stamp  ## Build and check wheels for glibc and musl on x86-64 and AArch64, into build/wheels
+	$(BIN)/python deploy/wheels/build_wheels.py build/wheels
+
+$(VENV)/wheels.stamp: deploy/wheels/requirements.txt | $(VENV)/bin/pip
+	@cmp -s $< $@ || { $(INSTALL) -r $<; }
+	@cp $< $@
 
 clean:  ## Remove caches and build output; keeps data/ and the virtual environment
 	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache build staticfiles

@@ -1,0 +1,93 @@
+"""Builds and checks the abi3 wheels for glibc and musl on x86-64 and AArch64: ``build_wheels.py FOLDER``.
+
+Zig cross-compiles the extension, so any 64-bit Linux machine builds all four without a container or an emulator.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tempfile
+from importlib.resources import files
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+#: Zig's target for each platform tag.
+TARGETS = {
+    "manylinux_2_17_x86_64": "x86_64-linux-gnu.2.17",
+    "manylinux_2_17_aarch64": "aarch64-linux-gnu.2.17",
+    "musllinux_1_2_x86_64": "x86_64-linux-musl",
+    "musllinux_1_2_aarch64": "aarch64-linux-musl",
+}
+
+
+def run_tool(*arguments: str | Path, **variables: str) -> str:
+    """Run a Python module and return its output. Exits with that output if the module fails."""
+    command = [sys.executable, "-P", "-m", *arguments]
+    done = subprocess.run(
+        command, env=os.environ | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    )
+    if done.returncode:
+        sys.exit(f"{done.stdout}\n{shlex.join(map(str, command))} failed")
+    return done.stdout
+
+
+def copy_headers(folder: Path) -> Path:
+    """Copy this Python's headers. The stable ABI's types are the same on all the targets."""
+    source = Path(sysconfig.get_path("include"))
+    shutil.copytree(source, folder)
+    # Debian's pyconfig.h only includes the file of the target's architecture, which is installed for this one alone.
+    if (native := source.parent / sysconfig.get_config_var("MULTIARCH") / source.name / "pyconfig.h").exists():
+        shutil.copy(native, folder)
+    return folder
+
+
+def rename_musl(wheel: Path, architecture: str) -> None:
+    """Refer to musl by the name that the musllinux policy requires. Zig calls it ``libc.so``."""
+    with tempfile.TemporaryDirectory() as folder:
+        run_tool("wheel", "unpack", "--dest", folder, wheel)
+        [unpacked], [extension] = Path(folder).iterdir(), Path(folder).rglob("*.abi3.so")
+        patchelf, name = Path(sysconfig.get_path("scripts"), "patchelf"), f"libc.musl-{architecture}.so.1"
+        subprocess.run([patchelf, "--replace-needed", "libc.so", name, extension], check=True)
+        run_tool("wheel", "pack", "--dest-dir", wheel.parent, unpacked)
+
+
+def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path:
+    """Build one wheel in the new folder ``folder``, and check it against its tags."""
+    shutil.unpack_archive(sdist, folder)
+    [source] = folder.iterdir()
+    compiler = shlex.join([str(files("ziglang") / "zig"), "cc", "-target", TARGETS[platform]])
+    flags = shlex.join(["-O2", "-fwrapv", "-DNDEBUG", f"-I{headers}"])
+    options = ["--wheel", "--outdir", str(folder), f"--config-setting=--build-option=--plat-name={platform}"]
+    log = run_tool("build", *options, source, CC=compiler, LDSHARED=f"{compiler} -shared -s", CFLAGS=flags)
+    if not any(source.glob("build/**/*.abi3.so")):  # setup.py goes on without the extension
+        sys.exit(f"{log}\nThe extension does not compile for {platform}.")
+    [wheel] = folder.glob("*.whl")
+    if platform.startswith("musllinux"):
+        rename_musl(wheel, TARGETS[platform].partition("-")[0])
+    run_tool("abi3audit", "--strict", wheel)
+    report = run_tool("auditwheel", "show", wheel)
+    if not re.search(rf'platform\s+tag:\s+"{platform}"', report):
+        sys.exit(f"{report}\n{wheel.name} does not conform to its tag.")
+    return wheel
+
+
+def main(output: Path) -> None:
+    """Build each wheel from a fresh copy of the source distribution, so that no other target's files get into it."""
+    output.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        run_tool("build", "--sdist", "--outdir", folder, ROOT)
+        [sdist] = folder.glob("*.tar.gz")
+        headers = copy_headers(folder / "include")
+        for platform in TARGETS:
+            print(shutil.copy(build_wheel(sdist, headers, platform, folder / platform), output), flush=True)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
