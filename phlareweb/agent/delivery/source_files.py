@@ -1,4 +1,4 @@
-"""Reads Python source files, but only if they still contain the code that a running process has loaded."""
+"""Reads Python files and templates, but only if they still contain the code that a running process has loaded."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ MAX_FILE_BYTES = 512 * 1024
 #: A longer function is split into excerpts of this many lines.
 MAX_EXCERPT_LINES = 60
 MAX_LINE_CHARS = 200
+_TEMPLATE_SUFFIXES = (".html", ".htm", ".j2", ".jinja", ".jinja2")
 _MAX_LINK_DEPTH = 8
 _DIGEST_BYTES = 8
 
@@ -45,17 +46,20 @@ class _Scope(NamedTuple):
 class SourceFile:
     """One version of a source file."""
 
-    def __init__(self, content: bytes) -> None:
-        self._content = content
+    def __init__(self, content: bytes, is_template: bool = False) -> None:
+        self._content, self._is_template = content, is_template
         self.digest = hashlib.blake2b(content, digest_size=_DIGEST_BYTES).hexdigest()
 
     def excerpt(self, function: str, line: int) -> Excerpt | None:
         """Return the source text around a frame. ``function`` is the frame's qualified function name.
 
         The text is normally the function itself. For a lambda, a comprehension or module-level code, it is the
-        enclosing function or statement. Returns None if the file does not have that function at ``line``.
+        enclosing function or statement, and for a template it is the line alone. Returns None if the file does not have
+        that function at ``line``.
         """
         lines, scopes = self._parsed
+        if self._is_template:
+            return Excerpt(line, lines[line - 1]) if 0 < line <= len(lines) else None
         name = function.rpartition(".")[2]
         around = [one for one in scopes if one.first_line <= line <= one.last_line]
         scope = next((one for one in reversed(around) if name == one.name or name.startswith("<")), None)
@@ -68,11 +72,11 @@ class SourceFile:
 
     @cached_property
     def _parsed(self) -> tuple[list[str], list[_Scope]]:
-        """The file's lines and its scopes, outermost first. Both are empty if the file is not valid Python."""
+        """The file's lines and its scopes, outermost first. Both are empty if the file cannot be parsed."""
         try:
             with warnings.catch_warnings(action="ignore"):  # warnings would go to the program's stderr
                 text = decode_source(self._content)
-                module = ast.parse(text)
+                module = ast.parse("" if self._is_template else text)
         except (SyntaxError, ValueError, RecursionError, MemoryError):
             return [], []
         lines = [line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]}…" for line in text.split("\n")]
@@ -93,12 +97,12 @@ def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
 
 
 def read_source(request: SourceRequest, path: str) -> SourceFile | None:
-    """Read a Python source file that a process has loaded.
+    """Read a source file that a process has loaded.
 
     Returns None if the file is too large or the process has no permission to read it. Also returns None if the file has
     changed since the process started, because the process may then be running different code.
     """
-    if not (os.path.isabs(path) and path.endswith(".py")):
+    if not (os.path.isabs(path) and path.endswith((".py", *_TEMPLATE_SUFFIXES))):
         return None
     try:
         with _file_permissions_of(request.uid, request.gid):
@@ -139,7 +143,7 @@ def _file_permissions_of(uid: int, gid: int) -> Iterator[None]:
 @lru_cache(maxsize=1024)
 def _read(path: str, _uid: int, _inode: int, _changed_ns: int) -> SourceFile:
     with open(path, "rb") as file:
-        return SourceFile(file.read(MAX_FILE_BYTES))
+        return SourceFile(file.read(MAX_FILE_BYTES), path.endswith(_TEMPLATE_SUFFIXES))
 
 
 def _redirected_ns(path: str, depth: int = 0) -> int:

@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
+from itertools import islice
 
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile
 from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, SourceRequest, read_source
@@ -59,18 +60,26 @@ def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
     """Return the name and file of each hot function, hottest first.
 
     Library functions are ranked by their self value only, so that a framework's call chain does not use up the size
-    limit.
+    limit. The nearest own function in each stack of a call is always included, because the endpoint page lists it.
     """
     own: Counter[tuple[str, str]] = Counter()
     total: Counter[tuple[str, str]] = Counter()
-    for (stack, _), values in profile.samples.items():
+    nearest: set[tuple[str, str]] = set()
+    for (stack, labels), values in profile.samples.items():
+        if any(name in ("route", "task") for name, _ in labels):
+            nearest.update(islice((frame[:2] for frame in stack if _is_own(frame[1])), 1))
         for frame in stack[:1]:
             own[frame[:2]] += values[0]
         for key in {frame[:2] for frame in stack}:
             total[key] += values[0]
     least = HOT_SHARE * own.total()
     heat = {key: own[key] if _LIBRARY.search(key[1]) else value for key, value in total.items()}
-    return sorted((key for key, value in heat.items() if value and value >= least), key=lambda key: (-heat[key], key))
+    hot = {key for key, value in heat.items() if value and value >= least}
+    return sorted(hot | nearest, key=lambda key: (-heat[key], key))
+
+
+def _is_own(path: str) -> bool:
+    return path.startswith("/") and not _LIBRARY.search(path)
 
 
 class SourceReader:

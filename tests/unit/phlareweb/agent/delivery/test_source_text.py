@@ -138,11 +138,11 @@ def test_a_rollback_to_older_files_is_not_sent(tmp_path: Path, is_link: bool) ->
     assert read_source(request, str(current / "shop.py")) is None
 
 
-def test_only_regular_python_files_of_limited_size_are_read(tmp_path: Path) -> None:
+def test_only_regular_source_files_of_limited_size_are_read(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe.py")
     (tmp_path / "large.py").write_bytes(b"#" * (MAX_FILE_BYTES + 1))
-    (tmp_path / "page.html").write_bytes(SHOP)
-    paths = [str(tmp_path / name) for name in ("pipe.py", "large.py", "page.html", "missing.py", "nul\0.py")]
+    (tmp_path / "secrets.env").write_bytes(SHOP)
+    paths = [str(tmp_path / name) for name in ("pipe.py", "large.py", "secrets.env", "missing.py", "nul\0.py")]
     assert [read_source(own_request(FAR_FUTURE_NS), path) for path in (*paths, "<string>", "")] == [None] * 7
 
 
@@ -174,3 +174,17 @@ def test_a_blocked_file_system_does_not_hold_up_uploads() -> None:
 def test_a_process_started_before_it_imported_this_module() -> None:
     now_ns = time.time_ns()
     assert now_ns - 86_400 * 10**9 < program_start_ns(os.getpid()) < now_ns
+
+
+def test_the_nearest_own_line_of_a_call_has_text_however_cold_it_is() -> None:
+    idle, query = ("price", "/app/idle.py", 12), ("tax", "/env/site-packages/db.py", 10)
+    template, view = ("cart.html", "/app/cart.html", 2), ("price", "/app/shop.py", 12)
+    samples = {((idle,), ()): [9999, 1], ((query, template, view), (("route", "/cart"),)): [1, 1]}
+    page = SourceFile(b"<p>\r\n{{ cart.total }}\r\n</p>", is_template=True)
+
+    names = system_names(
+        ProcessProfile(schemas.WALL, 1, 2, samples), lambda path: page if path.endswith(".html") else SourceFile(SHOP)
+    )
+
+    assert {frame for frame, name in names.items() if "\n" in name} == {idle, template}
+    assert names[template].endswith(":2\n{{ cart.total }}")
