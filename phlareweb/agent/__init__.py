@@ -77,9 +77,7 @@ class labelled:
 
     def __call__(self, function: Function) -> Function:
         """Label each call of ``function``."""
-        from phlareweb.agent.scopes import scoped
-
-        return scoped(function, lambda *_: labelled(**self._labels))  # type: ignore[return-value]
+        return import_module("phlareweb.agent.scopes").scoped(function, lambda *_: labelled(**self._labels))
 
     def _suspend(self) -> None:
         self._outer[-1] = _swap_labels(self._outer[-1])
@@ -111,9 +109,7 @@ class call:
 
     def __call__(self, function: Function) -> Function:
         """Count each call of ``function``."""
-        from phlareweb.agent.scopes import scoped
-
-        return scoped(function, lambda *_: call(self._name))  # type: ignore[return-value]
+        return import_module("phlareweb.agent.scopes").scoped(function, lambda *_: call(self._name))
 
     def _suspend(self) -> None:
         if running := self._calls[-1]:

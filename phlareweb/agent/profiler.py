@@ -155,11 +155,10 @@ class ProcessProfiler:
             cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
         except OSError as error:
             cause = f"cannot be used ({error})"
-        from phlareweb.agent.fallback.recorder import LIMITS, FallbackRecorder
-
-        recorder = FallbackRecorder(self._config, self._channel, self._loops, self._tasks, self.ensure_started)
+        fallback = import_module("phlareweb.agent.fallback.recorder")
+        recorder = fallback.FallbackRecorder(self._config, self._channel, self._loops, self._tasks, self.ensure_started)
         recorder.start()
-        report_once(f"the profiler's compiled part {cause}: {LIMITS}")
+        report_once(f"the profiler's compiled part {cause}: {fallback.LIMITS}")
         return recorder
 
     def _native_recorder(self) -> Recorder:

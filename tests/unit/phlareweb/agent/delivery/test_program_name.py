@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.delivery.program_name import program_name
+from phlareweb.agent.delivery.program_name import folder_name, program_name
 
 
 @pytest.mark.parametrize(
@@ -48,3 +48,11 @@ def test_name_comes_from_the_process_title(title: str) -> None:
 
 def test_process_without_hints_gets_a_fallback_name() -> None:
     assert program_name([], Path("/")) == "python"
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [("python nightly.py", "nightly"), ("python shop/app.py", "shop"), ("python -m tools", "srv"), ("./worker", "srv")],
+)
+def test_the_earlier_rule_names_the_script_or_the_folder(command: str, name: str) -> None:
+    assert folder_name(command.split(), "/srv") == name

@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.agent.delivery.push_client import PushClient, PushError, PushRejectedError
-from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS, UploadQueue
+from phlareweb.agent.delivery.push_client import PushClient, PushError, PushRejectedError, ServerBusyError
+from phlareweb.agent.delivery.upload_queue import MAX_BYTES, MAX_REQUESTS, UploadQueue
 from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.cluster.cluster import wait_for
 
 
 def client(url: str, token: str = "", tenant: str = "") -> PushClient:
@@ -133,3 +134,30 @@ def test_the_oldest_requests_are_dropped_while_the_server_is_unavailable() -> No
 
     assert queue.flush(60) is None
     assert (stored, queue.is_complete) == (list(range(5, MAX_REQUESTS + 5)), False)
+
+
+@pytest.mark.parametrize(("reason", "attempts"), [("series_limit", 1), ("body_too_large", 1), ("rate_limited", 2)])
+def test_only_a_limit_that_passes_is_retried(reason: str, attempts: int) -> None:
+    with serving(ScriptedResponse(429, headers=(("Phlare-Reason", reason),)), ScriptedResponse(200)) as server:
+        queue = UploadQueue(client(server.url).push, lambda _: None)
+        queue.put(b"body")
+        assert queue.flush(60) is None
+
+    assert len(server.requests) == attempts
+
+
+def test_a_request_that_always_fails_does_not_block_later_ones() -> None:
+    stored = []
+
+    def push(body: bytes) -> None:
+        if body == b"bad":
+            raise ServerBusyError("HTTP 500")
+        stored.append(body)
+        queue.put(b"x" * (MAX_BYTES + 1))  # evicts everything, so that the retries end
+
+    queue = UploadQueue(push, lambda _: None)
+    queue.put(b"bad")
+    queue.put(b"good")
+
+    wait_for(lambda: queue.flush(0) is None, 30, "the queue is empty")
+    assert stored == [b"good"]

@@ -1,0 +1,167 @@
+"""What reaches the server and stderr: control from code, releases, resident memory, notices and a late server."""
+
+from __future__ import annotations
+
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, run
+from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.cluster.cluster import wait_for
+from tests.support.hosts.wrong_clock import wrong_clock
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+PRELUDE = """
+import os, sys, time
+from phlareweb import agent
+def work(step, seconds=0.1):
+    with agent.labelled(step=step):
+        end = time.thread_time() + seconds
+        while time.thread_time() < end: pass
+"""
+
+
+def python(code: str) -> list[str]:
+    return [sys.executable, "-c", PRELUDE + code]
+
+
+def notices(stderr: str) -> list[str]:
+    return [line for line in stderr.splitlines() if not line.startswith("phlare: profiling")]
+
+
+def test_stop_ends_profiling_until_the_next_start(receiver: ProfileReceiver) -> None:
+    code = """
+print(agent.flush(), agent.start()); work("first")
+print(agent.stop(), agent.stop(), flush=True); work("stopped")
+if os.fork() == 0: work("fork"); os._exit(0)
+os.wait()
+print(agent.start()); work("second")
+print(agent.flush())
+"""
+    done = run(python(code), PHLARE_AGENT_URL=receiver.url)
+
+    assert (done.stdout, done.stderr) == ("False True\nTrue False\nTrue\nTrue\n", "")
+    assert {one.labels["step"] for one in receiver.select("cpu") if "step" in one.labels} == {"first", "second"}
+
+
+def test_flush_returns_false_if_the_server_rejects_the_profile() -> None:
+    with serving(ScriptedResponse(401)) as server:
+        done = run(python("agent.start(); work('one'); print(agent.flush())"), PHLARE_AGENT_URL=server.url)
+
+    assert (done.stdout, done.stderr.count("HTTP 401")) == ("False\n", 1)
+
+
+def test_start_returns_false_if_the_uploader_cannot_run(receiver: ProfileReceiver) -> None:
+    done = run(
+        python("sys.executable = '/no/python'; print(agent.start()); work('one')"), PHLARE_AGENT_URL=receiver.url
+    )
+
+    [line] = done.stderr.splitlines()
+    assert (done.stdout, "not profiled" in line) == ("False\n", True)
+
+
+@pytest.mark.parametrize(
+    ("options", "version"), [((), "7"), (("--release", "2"), "2"), (("--label", "release=3"), "3")]
+)
+def test_a_configured_release_precedes_a_detected_one(
+    receiver: ProfileReceiver, options: tuple[str, ...], version: str
+) -> None:
+    receiver.profile(python("work('one')"), *options, DD_VERSION="7")
+
+    assert {(one.labels["release"], one.labels["version"]) for one in receiver.samples} == {(version, version)}
+
+
+def test_pages_that_forks_share_count_once(receiver: ProfileReceiver) -> None:
+    code = """
+table, pids, (ready, notify), (end, finish) = b"x" * (100 << 20), [os.getpid()], os.pipe(), os.pipe()
+for _ in range(3):
+    pids.append(os.fork())
+    if pids[-1] == 0:
+        agent.flush(); os.write(notify, b"x"); os.read(end, 1); os._exit(0)
+    os.read(ready, 1)
+time.sleep(1.1)  # a snapshot starts up to one second before it is taken
+began = time.time_ns() - 10**9
+assert agent.flush()
+rows = [line.split() for pid in pids for line in open(f"/proc/{pid}/smaps_rollup")]
+print(began, *[sum(int(row[1]) << 10 for row in rows if row[0] == name) for name in ("Pss:", "Pss_Anon:")])
+os.write(finish, b"xxx")
+"""
+    done = receiver.profile(python(code), "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
+    began_ns, resident, anonymous = map(int, done.stdout.split())
+
+    for sample_type, expected in (("inuse_resident_space", resident), ("inuse_space", anonymous)):
+        samples = [one for one in receiver.select(sample_type) if one.time_ns >= began_ns]
+        snapshot = [one for one in samples if one.time_ns == min(one.time_ns for one in samples)]
+        assert sum(one.value for one in snapshot) == pytest.approx(expected, rel=0.1), sample_type
+
+
+def test_resident_memory_needs_no_option(receiver: ProfileReceiver) -> None:
+    receiver.profile(python("table = b'x' * (100 << 20); assert agent.flush()"))
+
+    assert 100 < max(one.value for one in receiver.select("inuse_resident_space")) >> 20 < 140
+
+
+def test_mistyped_settings_are_reported_once(receiver: ProfileReceiver) -> None:
+    code = "import subprocess; subprocess.run([sys.executable, '-c', 'pass'])"
+    done = receiver.profile(python(code), "-l", "team=shop,region=eu", PHLARE_AGENT_LABEL="a=b")
+
+    label, variable = notices(done.stderr)
+    assert "repeat the option" in label
+    assert variable.endswith("Did you mean PHLARE_AGENT_LABELS?")
+
+
+@pytest.mark.parametrize(
+    ("flag", "variables", "cause"), [("-sE", "os.environ", "-E"), ("-s", "{'A': ''}", "PYTHONPATH")]
+)
+def test_a_launcher_that_escapes_is_reported(
+    receiver: ProfileReceiver, tmp_path: Path, flag: str, variables: str, cause: str
+) -> None:
+    log = tmp_path / "stderr"
+    wait = f"import time\nwhile 'not profiled' not in open({str(log)!r}).read(): time.sleep(0.05)"
+    launcher = python(f"os.execve(sys.executable, [sys.executable, {flag!r}, '-c', {wait!r}], {variables})")
+
+    run(["sh", "-c", f'exec "$@" 2>{log}', "sh", *receiver.phlare_run(), *launcher])
+
+    [line] = notices(log.read_text())
+    assert cause in line
+
+
+def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path) -> None:
+    with serving(ScriptedResponse(503, {"message": "The server is starting: 3 of 9 parts are compiled."})) as server:
+        phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--url", server.url, "--"]
+        done = run([*phlare_run, *python("work('one')")], XDG_CACHE_HOME=str(tmp_path))
+        [line], [backup] = done.stderr.splitlines(), tmp_path.rglob("*.pb.gz")
+        attempts, server.answers = len(server.requests), [ScriptedResponse(200)]
+
+        wait_for(lambda: not backup.exists(), 60, "the backup is deleted")
+
+    assert "is starting" in line
+    assert server.requests[0][2] in [body for _, _, body in server.requests[attempts:]]
+
+
+def test_the_program_s_wall_clock_does_not_affect_timestamps(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    ahead, began_ns = [f"{name}={value}" for name, value in wrong_clock(tmp_path, 3600).items()], time.time_ns()
+
+    receiver.profile(["env", *ahead, *python("work('one'); assert agent.flush()")])
+
+    assert {began_ns < one.time_ns < time.time_ns() for one in receiver.select("cpu")} == {True}
+
+
+def test_a_generator_has_its_labels_and_its_consumer_does_not(receiver: ProfileReceiver) -> None:
+    code = """
+@agent.labelled(source="rows")
+def rows():
+    with agent.labelled(table="sale"):
+        yield work("produce")
+        yield work("produce")
+for _ in rows(): work("consume")
+assert agent.flush()
+"""
+    receiver.profile(python(code))
+
+    found = {tuple(map(one.labels.get, ("step", "source", "table"))) for one in receiver.select("cpu")}
+    assert {one for one in found if one[0]} == {("produce", "rows", "sale"), ("consume", None, None)}

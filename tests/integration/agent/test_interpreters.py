@@ -1,0 +1,107 @@
+"""The profiler works on each common build of Python, with and without its C extension, and disturbs no program."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.support.cluster.cluster import ROOT, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("interpreters")]
+
+#: ``make pythons`` installs conda-forge's builds here.
+CONDA = ROOT / ".venv" / "pythons"
+FALLBACKS = ("3.14t", "no-compiler")
+
+Profile = Callable[..., subprocess.CompletedProcess[str]]
+
+
+def interpreter(name: str) -> str:
+    if name in ("default", "no-compiler"):
+        return sys._base_executable  # without the editable installation, which would find the checkout's extension
+    if not (path := CONDA / name / "bin" / "python").exists():
+        pytest.skip(f"Python {name} is missing: run make pythons")
+    return str(path)
+
+
+@pytest.fixture(scope="module")
+def without_compiler(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder into which pip has installed the project without a C compiler."""
+    folder = tmp_path_factory.mktemp("no-compiler")
+    generated = shutil.ignore_patterns(".*", "*.so", "*.egg-info", "__pycache__", "build", "data", "docs", "tests")
+    source = shutil.copytree(ROOT, folder / "source", ignore=generated)
+    command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", folder / "site", source]
+    subprocess.run(command, env=environment(CC="/nonexistent", PYTHONPATH=""), check=True)
+    return folder / "site"
+
+
+@pytest.fixture
+def profile(receiver: ProfileReceiver, request: pytest.FixtureRequest) -> Profile:
+    """Runs both ``phlare run`` and a program in the named Python, and checks that the program succeeds."""
+
+    def profile_in(name: str, *program: str) -> subprocess.CompletedProcess[str]:
+        python, path = interpreter(name), request.getfixturevalue("without_compiler") if name == "no-compiler" else ROOT
+        phlare = [python, "-c", "from phlareweb.entry import phlare; phlare()"]
+        done = run([*phlare, "run", "--url", receiver.url, "--", python, *program], PYTHONPATH=str(path))
+        assert done.returncode == 0, done.stderr
+        notices = [line for line in done.stderr.splitlines() if "phlare: profiling" not in line]
+        assert ["compiled part" in line for line in notices] == [True] * (name in FALLBACKS), done.stderr
+        return done
+
+    return profile_in
+
+
+@pytest.mark.parametrize("kind", ["threads", "asyncio"])
+@pytest.mark.parametrize("python", ["default", "3.12", "3.14", *FALLBACKS])
+def test_cpu_time_has_the_right_function_and_label(
+    receiver: ProfileReceiver, profile: Profile, python: str, kind: str
+) -> None:
+    used = json.loads(profile(python, "three_workers.py", kind).stdout)
+    wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), 30, "all CPU time arrives")
+
+    right = sum(min(seconds, receiver.cpu_seconds(name, step=name)) for name, seconds in used.items())
+    print(f"{python} {kind}: {right / sum(used.values()):.0%}")
+    assert right >= 0.8 * sum(used.values())
+    assert receiver.total("wall", "serve_async" if kind == "asyncio" else "wait", step="parse") > 0
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "finalizers_and_mocks",
+        "collector_setting",
+        "local_variables",
+        "sigterm_after_long_callback",
+        "own_wakeup_descriptor",
+        "output_of_children",
+    ],
+)
+def test_the_fallback_does_not_disturb_the_program(profile: Profile, name: str) -> None:
+    assert profile("no-compiler", "undisturbed.py", name).stdout == ""
+
+
+def test_the_fallback_does_not_blame_a_wait_for_short_work(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("no-compiler", "known_costs.py", "short_threads", "0.5")
+    wait_for(lambda: receiver.cpu_seconds() >= 0.5, 30, "all CPU time arrives")
+
+    assert receiver.cpu_seconds("wait") < 0.1
+
+
+def test_the_main_interpreter_is_profiled_beside_subinterpreters(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("3.14", "undisturbed.py", "subinterpreters")
+
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.2, 30, "the CPU time arrives")
+
+
+def test_an_unsupported_child_is_reported_once_and_not_in_its_own_output(receiver: ProfileReceiver) -> None:
+    done = run([*receiver.phlare_run(), interpreter("3.10"), "undisturbed.py", "output_of_children"])
+
+    [line] = done.stderr.splitlines()
+    assert ("Python 3.10" in line, done.returncode) == (True, 0)
