@@ -11,7 +11,9 @@ import msgspec
 import xxhash
 
 from ingest.attention.thresholds import CLEARLY_WORSE
+from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
 
 
@@ -20,7 +22,7 @@ class FindingKind(StrEnum):
 
     SERVER = "server"  #: the server is unhealthy
     ALERT = "alert"  #: an alert is firing
-    RELEASE = "release"  #: a release got slower
+    RELEASE = "release"  #: a release got slower, or fails more often
     MEMORY = "memory"  #: memory in use grows steadily
     STALL = "stall"  #: an event loop is blocked again and again
     LOAD = "load"  #: CPU usage is unusually high
@@ -66,6 +68,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     severity: str = ""  #: an alert's ``severity`` label
     level: str = ""  #: for an alert: the name of its severity level in lower case, or ``silenced``
     details: tuple[str, ...] = ()  #: labels that identify the alerts
+    is_failing: bool = False  #: for a release: calls fail more often
 
     @property
     def id(self) -> str:
@@ -88,7 +91,9 @@ class Dismissal(msgspec.Struct, frozen=True):
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     """Sort findings for display: by kind, then by severity, then newest first."""
-    return sorted(findings, key=lambda one: (_RANKS[one.kind], -one.size, -one.since_ms, one.subject))
+    return sorted(
+        findings, key=lambda one: (_RANKS[one.kind], not one.is_failing, -one.size, -one.since_ms, one.subject)
+    )
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
@@ -110,6 +115,18 @@ def per_call(sel: Selection) -> str:
 def call_table(sel: Selection) -> str:
     """Return the URL path of the page that lists the routes and tasks of the selected service."""
     return f"/calls?{urlencode({'query': selector_text(sel.matchers), 'from': sel.start_ms, 'until': sel.end_ms})}"
+
+
+def service_page(service: str, from_ms: int, **more: str) -> str:
+    """Return the URL path of a service's page, for a range that ends now."""
+    return f"/service?{urlencode({'service': service, **more, 'from': from_ms})}"
+
+
+def endpoint(service: str, handler: Handler, site: CallSite | None, from_ms: int, **more: str) -> str:
+    """Return the URL path of a route's or task's page, with the row of ``site`` open, for a range that ends now."""
+    row = {"line": f"{site.file}:{site.line}", "fn": site.function} if site and site.file else {}
+    parameters = {"service": service, **handler.labels, **more, **row, "from": from_ms}
+    return f"/endpoint?{urlencode({name: value for name, value in parameters.items() if value})}"
 
 
 def difference(left: Selection, right: Selection) -> str:

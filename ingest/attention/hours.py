@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -39,15 +39,18 @@ class HourlyProfiles:
 
     def recent(self, one: ProfileType, hours: int) -> dict[str, Hours]:
         """Return each service's hourly CPU usage, in cores. Hours without profiles are NaN."""
-        # A point covers the hour before its timestamp, so the range starts at the end of the first hour.
-        selection = self.selection(one, (), hours - 1)
-        found = {}
-        by = (LABEL_SERVICE_NAME,)
-        for line in whole(self.querier.select_series(selection, MS_PER_HOUR, by, None, average=False)):
-            found[label_value(line.labels, LABEL_SERVICE_NAME)] = values = np.full(hours, np.nan)
-            at = (np.array(line.timestamps_ms) - selection.start_ms) // MS_PER_HOUR
-            values[at] = np.array(line.values) / NS_PER_HOUR
-        return found
+        selection = replace(self.selection(one, (), hours), end_ms=self.until_ms - 1)
+        # The tenant's lookback limit may cut off the first hours.
+        skipped = -(-(self.querier.bounds(selection)[0] - selection.start_ms) // MS_PER_HOUR)
+        if skipped >= hours:
+            return {}
+        selection = replace(selection, start_ms=selection.start_ms + skipped * MS_PER_HOUR)
+        totals = whole(self.querier.totals(selection, MS_PER_HOUR, (LABEL_SERVICE_NAME,)))
+        cores = np.full((len(totals.groups), hours), np.nan)
+        cores[totals.group, skipped + totals.step] = totals.total / NS_PER_HOUR
+        return {
+            label_value(totals.groups[at], LABEL_SERVICE_NAME): cores[at] for at in np.unique(totals.group).tolist()
+        }
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
         """Return each service's hourly CPU usage, in cores, from ``first`` hours ago to ``last`` hours ago.

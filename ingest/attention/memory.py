@@ -1,22 +1,22 @@
-"""Reads the memory usage of a tenant's processes, and builds findings about their leaks."""
+"""Reads the memory usage of a service's processes, and builds findings about their leaks."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Final
 
 import numpy as np
 
-from ingest.attention.findings import Finding, FindingKind, Sparkline, explore
+from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, explore, service_page
 from ingest.attention.hours import drawn
 from ingest.attention.leaks import Leak, find_leaks
 from ingest.attention.shapes import F64
 from ingest.attention.thresholds import GROWTH_HOURS
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_matchers, process_name
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
@@ -34,34 +34,26 @@ _COARSE_STEP_MS: Final = 10 * MS_PER_MINUTE
 #: CPU profiles have no session ID, so the load of a process is that of its instance.
 _LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
 _CHART_POINTS: Final = 96
-#: Maximum number of findings that name a function. Finding the function takes two more queries.
-_MOST_EXPLAINED: Final = 20
 
 _Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
 
 
 @dataclass(frozen=True)
 class MemoryCheck:
-    """One check of a tenant's memory. Methods may raise QueryRejectedError and UnavailableError."""
+    """One check of a service's memory. Methods may raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
     tenant: str
     cpu_types: Sequence[ProfileType]
     now_ms: int
+    service: str
 
-    def findings(self, memory: ProfileType) -> Iterator[Finding]:
-        """Yield a finding for each service that leaks memory. The finding describes the process with the worst leak."""
-        services: dict[str, list[StepSeries]] = defaultdict(list)
-        for one in self._read(memory, self.querier.process_series).values():
-            services[label_value(one.labels, LABEL_SERVICE_NAME)].append(one)
-        leaks = {
-            service: sorted(found, key=lambda leak: (-len(leak.earlier), -leak.growth.added))
-            for service, processes in services.items()
-            if (found := list(find_leaks(processes, self._load, self.now_ms)))
-        }
-        for rank, service in enumerate(sorted(leaks, key=lambda service: -leaks[service][0].growth.added)):
-            function = self._allocating(memory, leaks[service][0]) if rank < _MOST_EXPLAINED else ""
-            yield self._finding(memory, service, services[service], leaks[service], function)
+    def finding(self, memory: ProfileType) -> Finding | None:
+        """Return a finding about the process with the worst leak, or None if no process leaks."""
+        processes = list(self._read(memory, self.querier.process_series).values())
+        found = find_leaks(processes, self._load, self.now_ms) if processes else ()
+        leaks = sorted(found, key=lambda leak: (-len(leak.earlier), -leak.growth.added))
+        return self._finding(memory, processes, leaks) if leaks else None
 
     @property
     def _fine_start_ms(self) -> int:
@@ -79,7 +71,9 @@ class MemoryCheck:
         found: dict[Labels, StepSeries] = {}
         for first_ms, last_ms, step_ms in ranges:
             # A point covers the step before its timestamp.
-            selection = Selection((self.tenant,), (), one, first_ms + step_ms, last_ms)
+            selection = Selection(
+                (self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), one, first_ms + step_ms, last_ms
+            )
             for line in whole(read(selection, step_ms)):
                 found[line.labels] = found[line.labels].followed_by(line) if line.labels in found else line
         return found
@@ -116,10 +110,8 @@ class MemoryCheck:
         before, after = (int(side.node_self.sum()) for side in sides)
         return responsible_function(sides[0], before, sides[1], after) if after > before else ""
 
-    def _finding(
-        self, memory: ProfileType, service: str, processes: Sequence[StepSeries], leaks: Sequence[Leak], function: str
-    ) -> Finding:
-        leak = leaks[0]
+    def _finding(self, memory: ProfileType, processes: Sequence[StepSeries], leaks: Sequence[Leak]) -> Finding:
+        leak, service, function = leaks[0], self.service, self._allocating(memory, leaks[0])
         name = process_name(
             leak.running.labels, (one.labels for one in processes if one.last_ms >= leak.running.first_ms)
         )
@@ -138,6 +130,7 @@ class MemoryCheck:
             subject=service,
             text=text,
             path=explore(selection, function=function),
+            more=(Link("All processes", service_page(service, since_ms, tab="memory")),),
             since_ms=since_ms,
             size=leak.growth.added,
             chart=_chart(runs, since_ms),

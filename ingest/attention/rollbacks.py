@@ -23,11 +23,16 @@ REPORTED_MS: Final = MS_PER_HOUR
 
 
 def judge_rollbacks(
-    querier: Querier, tenant: str, label: str, cpu: Sequence[ProfileType], now_ms: int
+    querier: Querier,
+    tenant: str,
+    label: str,
+    cpu: Sequence[ProfileType],
+    now_ms: int,
+    matchers: tuple[Matcher, ...] = (),
 ) -> Iterator[Finding]:
     """Yield a finding per recent rollback. Raises QueryRejectedError and UnavailableError."""
     for one in cpu:
-        recent = Selection((tenant,), (), one, now_ms - LOOK_BACK_MS, now_ms)
+        recent = Selection((tenant,), matchers, one, now_ms - LOOK_BACK_MS, now_ms)
         for service, current in whole(current_releases(querier, recent, label)).items():
             rollback = current.rollback
             if rollback is None or now_ms - rollback.at_ms >= REPORTED_MS:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -11,7 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.attention.findings import Finding, FindingKind, Sparkline, explore
+from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
 from ingest.attention.thresholds import LEAST_STALLED, LEAST_STALLS, RECOVERED_MINUTES, STALL_MINUTES
 from ingest.profiles.calls import CALL_LABELS, STALL_TIME, STALLS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
@@ -39,11 +38,8 @@ _LEAST_STEPS: Final = 3
 #: The fraction of time spent in stalls is computed over at least this many steps.
 _LEAST_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
-#: Maximum number of findings that name a cause. Finding one cause takes up to ``1 + _MOST_HANDLERS`` more queries.
-_MOST_EXPLAINED: Final = 20
+#: Maximum number of handlers whose stacks are read to find the cause.
 _MOST_HANDLERS: Final = 3
-#: With more candidates than this, all services are read instead of listing the candidates in a selector.
-_MOST_LISTED: Final = 30
 #: Leaf frames of stalls that the running code did not cause, with their names in a message.
 _RUNTIME_CAUSES: Final = {"[garbage collection]": "Garbage collection", "[waiting for the GIL]": "Waiting for the GIL"}
 #: A cause in ``_RUNTIME_CAUSES`` is mentioned only if it accounts for at least this fraction of the stalled time.
@@ -95,6 +91,7 @@ class StallCheck:
     release_label: str  #: empty if releases are not tracked
     cpu_types: Sequence[ProfileType]
     now_ms: int
+    matchers: tuple[Matcher, ...] = ()  #: select the services
 
     def findings(self) -> Iterator[Finding]:
         """Yield a finding for each service with recurring stalls.
@@ -104,16 +101,13 @@ class StallCheck:
         worst: dict[str, _Stalls] = {}
         for one in sorted(self._stalls(), key=lambda one: -one.fraction):
             worst.setdefault(one.release.service, one)
-        for rank, one in enumerate(worst.values()):
-            yield self._finding(one, is_explained=rank < _MOST_EXPLAINED)
+        yield from map(self._finding, worst.values())
 
     @property
     def _start_ms(self) -> int:
         return (self.now_ms // _STEP_MS + 1 - _STEPS) * _STEP_MS
 
-    def _read(
-        self, one: ProfileType, matchers: tuple[Matcher, ...], by: Iterable[str], steps: int = _STEPS
-    ) -> dict[Labels, F64]:
+    def _read(self, one: ProfileType, by: Iterable[str], steps: int = _STEPS) -> dict[Labels, F64]:
         """Return the total of each of the last ``steps`` time steps.
 
         The totals are grouped by instance and by the labels in ``by``.
@@ -121,7 +115,7 @@ class StallCheck:
         end_ms = self._start_ms + _STEPS * _STEP_MS
         first_ms = end_ms - (steps - 1) * _STEP_MS
         names = tuple(filter(None, dict.fromkeys((LABEL_SERVICE_NAME, self.release_label, *INSTANCE_LABELS, *by))))
-        selection = Selection((self.tenant,), matchers, one, first_ms, end_ms)
+        selection = Selection((self.tenant,), self.matchers, one, first_ms, end_ms)
         found = {}
         for line in whole(self.querier.select_series(selection, _STEP_MS, names, None, average=False)):
             found[tuple(pair for pair in line.labels if pair[1])] = values = np.zeros(steps)
@@ -130,20 +124,14 @@ class StallCheck:
 
     def _stalls(self) -> Iterator[_Stalls]:
         """Yield the recurring stalls of each release that still runs."""
-        counts = self._read(STALLS, (), sorted(CALL_LABELS))
-        totals: Counter[str] = Counter()
-        for labels, count in counts.items():
-            totals[label_value(labels, LABEL_SERVICE_NAME)] += round(count.sum())
-        services = sorted(service for service, total in totals.items() if total >= LEAST_STALLS)
-        if not services:
+        counts = self._read(STALLS, sorted(CALL_LABELS))
+        if sum(count.sum() for count in counts.values()) < LEAST_STALLS:
             return
-        pattern = "|".join(map(re.escape, services))
-        matchers = (Matcher(LABEL_SERVICE_NAME, "=~", pattern),) if len(services) <= _MOST_LISTED else ()
-        times_ns = self._read(STALL_TIME, matchers, sorted(CALL_LABELS))
+        times_ns = self._read(STALL_TIME, sorted(CALL_LABELS))
         # CPU profiles show when an instance ran. Extra steps are read to see whether it ran before the checked period.
         active: dict[Labels, F64] = defaultdict(lambda: np.zeros(_STEPS + _GAP_STEPS + _START_STEPS))
         for one in self.cpu_types:
-            for labels, line in self._read(one, matchers, (), _STEPS + _GAP_STEPS + _START_STEPS).items():
+            for labels, line in self._read(one, (), _STEPS + _GAP_STEPS + _START_STEPS).items():
                 active[labels] += line
         series: dict[_Release, list[Labels]] = defaultdict(list)
         for labels in times_ns.keys() & counts.keys():
@@ -163,7 +151,7 @@ class StallCheck:
     def _release_of(self, labels: Labels) -> _Release:
         return _Release(label_value(labels, LABEL_SERVICE_NAME), label_value(labels, self.release_label))
 
-    def _finding(self, stalls: _Stalls, is_explained: bool) -> Finding:
+    def _finding(self, stalls: _Stalls) -> Finding:
         service, version = stalls.release
         since_ms = self._start_ms + stalls.first_step * _STEP_MS
         matchers = [
@@ -171,7 +159,8 @@ class StallCheck:
             *[Matcher(self.release_label, "=", version)] * bool(version),
         ]
         selection = Selection((self.tenant,), tuple(matchers), STALL_TIME, since_ms + 1, self.now_ms)
-        cause, selection = self._cause(stalls, selection) if is_explained else ("", selection)
+        cause, handler, site = self._cause(stalls, selection)
+        stacks = explore(_of_handler(selection, handler))
         count = round(stalls.count.sum())
         period = counted((self.now_ms - since_ms) // MS_PER_MINUTE, "minute")
         average = quantity(round(stalls.time_ns.sum() / count), STALL_TIME.sample_unit)
@@ -180,7 +169,8 @@ class StallCheck:
             kind=FindingKind.STALL,
             subject=service,
             text=f"The event loop of {name} stalled {count} times in {period}, for {average} on average.{cause}",
-            path=explore(selection),
+            path=endpoint(service, handler, site, since_ms, release=version) if handler else stacks,
+            more=(Link("Stacks of the stalls", stacks),) if handler else (),
             since_ms=since_ms,
             size=stalls.fraction,
             chart=Sparkline(
@@ -189,8 +179,8 @@ class StallCheck:
             ),
         )
 
-    def _cause(self, stalls: _Stalls, selection: Selection) -> tuple[str, Selection]:
-        """Return a description of what causes the stalls, and a selection that shows the main cause.
+    def _cause(self, stalls: _Stalls, selection: Selection) -> tuple[str, Handler | None, CallSite | None]:
+        """Return a description of what causes the stalls, and the handler and the line of the main cause.
 
         Garbage collection and the GIL stall whichever route happens to run, so no route is blamed for such stalls.
         """
@@ -203,14 +193,14 @@ class StallCheck:
             if own >= _LEAST_MENTIONED * total
         ]
         if 2 * sum(runtime.values()) >= total:
-            return "".join(sentences), selection
+            return "".join(sentences), None, None
         site, handler, value = self._main_site(stalls, selection, profile)
         if site is None:
-            return "".join(sentences), selection
+            return "".join(sentences), None, None
         code = f"{site.function} ({site.position})" if site.position else site.function
-        route = "" if handler is None else f" in {handler.name}"
+        route = "" if handler is None else f" in {handler.title}"
         cause = f" {code}{route} causes {_percent(value, total)} of the stalled time."
-        return "".join((cause, *sentences)), _of_handler(selection, handler)
+        return "".join((cause, *sentences)), handler, site
 
     def _main_site(
         self, stalls: _Stalls, selection: Selection, profile: StackProfile
@@ -246,7 +236,7 @@ def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
 
 
 def _of_handler(selection: Selection, handler: Handler | None) -> Selection:
-    return selection if handler is None else replace(selection, matchers=(*selection.matchers, *handler.matchers))
+    return selection if handler is None else replace(selection, matchers=(*selection.matchers, *handler.exact_matchers))
 
 
 def _instance(labels: Labels) -> Labels:

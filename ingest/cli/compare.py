@@ -62,9 +62,18 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
     default="+1pp",
     show_default=True,
     help=(
-        "Fail if a function's share changes by this many percentage points: +2pp for an increase, -2pp for a "
-        "decrease, 2pp for either."
+        "Fail if a route, task or function changes by this many percentage points of the service's CPU time, duration "
+        "or queries, or of its own calls that fail: +2pp for an increase, -2pp for a decrease, 2pp for either."
     ),
+)
+@click.option(
+    "--method",
+    type=click.Choice(["auto", "shares"]),
+    default="auto",
+    envvar="PHLARE_COMPARE_METHOD",
+    show_default=True,
+    show_envvar=True,
+    help="With `shares`, only the shares of functions are compared, and a change that looks like load fails too.",
 )
 @click.option("--format", "format_name", type=click.Choice([*FORMATS, "json"]), default="text", show_default=True)
 @range_options
@@ -77,6 +86,7 @@ def compare(
     service: str,
     profile_type: str,
     limit: str,
+    method: str,
     format_name: str,
     start: str,
     until: str,
@@ -102,6 +112,8 @@ def compare(
     ]
     if "profile_type" in selection:
         parameters.append(("profile_type", selection["profile_type"]))
+    if method != "auto":  # older servers do not know the parameter
+        parameters.append(("method", method))
     result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _LEAST_POINTS)))])
     if context.as_json or format_name == "json":
         print_json({**result, "failed": bool(fails.exceeded(result))})

@@ -12,11 +12,13 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from ingest.cli.output import printable, table
+from ingest.profiles.calls import Handler
 from ingest.text.units import quantity
 
 _MAX_ROWS: Final = 20
 _PER_CALL: Final = ("base CPU", "head CPU", "base queries", "head queries", "points")
 _ALL: Final = "(all)"
+_LOAD: Final = "Cannot tell a change of load from a regression."
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +48,9 @@ class Limit:
 
 def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     """Return the summary, followed by tables of the routes, tasks and functions that changed."""
-    lines = [printable(text) for text in (result["sentence"], _remark(result)) if text]
+    lines = [printable(text) for text in (*_summary(result), *_remarks(result)) if text]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
-        per_call = [[*_costs(one), one["name"] or _ALL] for one in handlers]
+        per_call = [[*_costs(one), _title(one) or _ALL] for one in handlers]
         lines += ["", table([*_PER_CALL, "route or task"], per_call, right=(0, 1, 2, 3, 4))]
     rows = [[*_numbers(one), _why(one), one["function"]] for one in result["findings"][:_MAX_ROWS]]
     if rows:
@@ -58,13 +60,18 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
 
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
-    mark = "❌" if limit.exceeded(result) else "❔" if result["verdict"] == "unsure" else "✅"
-    lines = [f"{mark} {_marked_sentence(result)}"]
-    if _remark(result):
-        lines += ["", printable(_remark(result))]
+    is_open = result["verdict"] in ("unsure", "load") or result.get("not_compared")
+    mark = "❌" if limit.exceeded(result) else "❔" if is_open else "✅"
+    first, *others = result.get("lines") or [result["sentence"]]
+    lead = f"{_LOAD} " if result["verdict"] == "load" else ""
+    lines = [f"{mark} {lead}{_marked_sentence(first, result)}"]
+    for text in others:
+        lines += ["", _code(text)]
+    for text in _remarks(result):
+        lines += ["", _code(text) if result.get("not_compared") else printable(text)]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
         lines += ["", f"| route or task | {' | '.join(_PER_CALL)} |", f"| --- |{' ---: |' * len(_PER_CALL)}"]
-        lines += [f"| {' | '.join([_code(one['name']) if one['name'] else _ALL, *_costs(one)])} |" for one in handlers]
+        lines += [f"| {' | '.join([_code(_title(one)) if one['name'] else _ALL, *_costs(one)])} |" for one in handlers]
     certain = [one for one in result["findings"] if one["is_certain"]][:_MAX_ROWS]
     if certain:
         lines += ["", "| function | base | head | points | |", "| --- | ---: | ---: | ---: | --- |"]
@@ -73,17 +80,26 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
 
 
 def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
-    """Return a JUnit report with one test case, which fails if the threshold is exceeded."""
-    exceeded = limit.exceeded(result)
-    is_unsure = result["verdict"] == "unsure"
-    counts = {"tests": "1", "failures": str(int(bool(exceeded))), "skipped": str(int(is_unsure))}
+    """Return a JUnit report. One test case fails if the threshold is exceeded; routes without a verdict are skipped."""
+    exceeded, skipped = limit.exceeded(result), result.get("not_compared", ())
+    why_open = {"unsure": result["why_unsure"], "load": _LOAD}.get(result["verdict"])
+    counts = {
+        "tests": str(1 + len(skipped)),
+        "failures": str(int(bool(exceeded))),
+        "skipped": str((why_open is not None) + len(skipped)),
+    }
     suite = ElementTree.Element("testsuite", {"name": "phlare compare", **counts})
     case = ElementTree.SubElement(suite, "testcase", {"classname": "phlare", "name": f"no change of {limit}"})
     if exceeded:
         failure = ElementTree.SubElement(case, "failure", {"message": printable(result["sentence"])})
         failure.text = as_text({**result, "findings": [one for one in exceeded if "function" in one]}, limit)
-    elif is_unsure:
-        ElementTree.SubElement(case, "skipped", {"message": printable(result["why_unsure"])})
+    elif why_open is not None:
+        ElementTree.SubElement(case, "skipped", {"message": printable(why_open)})
+    for one in skipped:
+        case = ElementTree.SubElement(
+            suite, "testcase", {"classname": "phlare", "name": printable(_title(one) or _ALL)}
+        )
+        ElementTree.SubElement(case, "skipped", {"message": printable(one["reason"])})
     return ElementTree.tostring(suite, "unicode", xml_declaration=False)
 
 
@@ -112,8 +128,18 @@ def _code_points(one: Mapping[str, Any]) -> float:
     return float(one["points"] - one.get("load_points", 0.0))
 
 
-def _remark(result: Mapping[str, Any]) -> str:
-    return str(result["why_unsure"] or result.get("caveat", ""))
+def _summary(result: Mapping[str, Any]) -> list[str]:
+    if result["verdict"] == "load":
+        return [f"{_LOAD} {result['sentence']}"]
+    return list(result.get("lines") or [result["sentence"]])
+
+
+def _remarks(result: Mapping[str, Any]) -> list[str]:
+    return [text for text in (result["why_unsure"], result.get("caveat")) if text]
+
+
+def _title(one: Mapping[str, Any]) -> str:
+    return Handler(*(one.get(name, "") for name in Handler._fields)).title
 
 
 def _why(one: Mapping[str, Any]) -> str:
@@ -122,11 +148,10 @@ def _why(one: Mapping[str, Any]) -> str:
     return "cause" if one["is_cause"] else "" if _code_points(one) else "load"
 
 
-def _marked_sentence(result: Mapping[str, Any]) -> str:
+def _marked_sentence(text: str, result: Mapping[str, Any]) -> str:
     """Return the summary with the function name and its caller formatted as Markdown code."""
-    text, findings = result["sentence"], result["findings"]
-    first = next((one for one in findings if text.startswith(f"{one['function']} ")), None)
-    if first is None or result.get("handlers") or result["verdict"] == "load":
+    first = next((one for one in result["findings"] if text.startswith(f"{one['function']} ")), None)
+    if first is None or result.get("per_call") or result.get("handlers") or result["verdict"] == "load":
         return printable(text) if result["verdict"] in ("equal", "unsure") else _code(text)
     rest = text[len(first["function"]) :]
     within = first.get("within")

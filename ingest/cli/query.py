@@ -119,6 +119,8 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
         top_per_call(server, dict(chosen.parameters(server)), limit, context.as_json)
         return
     parameters = [*chosen.parameters(server), ("limit", str(limit))]
+    if not context.as_json:  # scripts look functions up by their plain names
+        parameters.append(("by_file", "true"))
     result = server.get("/api/v1/top", parameters)
     if context.as_json:
         print_json(result)

@@ -43,12 +43,12 @@ class PerCall:
 
 
 class CostVerdict(StrEnum):
-    """Whether a handler's cost per call (CPU time and number of queries) changed significantly."""
+    """Whether a handler got significantly worse or better."""
 
     SLOWER = "slower"
     FASTER = "faster"
     NOT_SIGNIFICANT = "not_significant"
-    TOO_FEW_SAMPLES = "too_few_samples"  #: the CPU time of both releases is rough, and the queries did not change
+    TOO_FEW_SAMPLES = "too_few_samples"  #: no change was found, but there are few calls or samples
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +61,16 @@ class ReleaseCosts:
 
     @property
     def text(self) -> str:
-        """The CPU time of both releases as text. The numbers of queries are added if they differ."""
+        """The CPU time of both releases as text. Queries, or else waiting times, are added if they differ."""
         cpu = f"{self.before.cpu_text} \N{RIGHTWARDS ARROW} {self.after.cpu_text}"
         before, after = _number(self.before.queries), _number(self.after.queries)
-        return cpu if before == after else f"{cpu}, {before} \N{RIGHTWARDS ARROW} {after} queries"
+        if before != after:
+            return f"{cpu}, {before} \N{RIGHTWARDS ARROW} {after} queries"
+        was, now = self.before.wait_ns, self.after.wait_ns
+        has_changed = self.verdict in (CostVerdict.SLOWER, CostVerdict.FASTER)
+        if has_changed and was is not None and now is not None and abs(now - was) > (self.after.cpu_ns or 0):
+            return f"{cpu}, {_duration(was)} \N{RIGHTWARDS ARROW} {_duration(now)} waiting"
+        return cpu
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.text.route_patterns import readable_route
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
@@ -42,6 +43,10 @@ LABEL_TASK: Final = "task"
 LABEL_QUEUE: Final = "queue"
 LABEL_METHOD: Final = "method"
 LABEL_VARIANT: Final = "variant"  #: splits a catch-all route, for example by Wagtail's page type
+#: The route of requests that reach no view. They are a mixture, so their cost depends on the traffic.
+NO_ROUTE: Final = "[no route]"
+#: The labels that can name a handler.
+NAMING_LABELS: Final = frozenset({LABEL_ROUTE, LABEL_ENDPOINT, LABEL_TASK})
 #: The sample labels that frameworks set during a call. All other labels of a count identify its process.
 CALL_LABELS: Final = frozenset(
     {LABEL_ROUTE, "view", LABEL_ENDPOINT, LABEL_TASK, LABEL_QUEUE, LABEL_METHOD, LABEL_VARIANT}
@@ -59,7 +64,8 @@ class Handler(NamedTuple):
     @property
     def title(self) -> str:
         """The display name, such as ``GET /<path> (PostPage)``. It comes from profile data and is not escaped."""
-        return " ".join(filter(None, (self.method, self.name, self.variant and f"({self.variant})")))
+        name = readable_route(self.name) if self.label == LABEL_ROUTE else self.name
+        return " ".join(filter(None, (self.method, name, self.variant and f"({self.variant})")))
 
     @property
     def labels(self) -> dict[str, str]:

@@ -215,17 +215,19 @@ class Querier:
         found = [gathered for _, gathered in merged]
         return QueryResult(graph, together([one.sources for one in found]), sum(one.rows for one in found))
 
-    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
+    def compare(
+        self, left: Selection, right: Selection, smallest_change: float, by_shares: bool = False
+    ) -> QueryResult[Comparison]:
         """Return the functions that changed between two selections, and identify the functions that caused the changes.
 
         Both selections must have the same tenants. Differences are tested for statistical significance. A change in a
         function's share is ignored if it is below ``smallest_change``. Whole profiles are compared, regardless of
-        sample filters. Memory in use is also compared per process, in bytes.
+        sample filters. Memory in use is also compared per process, in bytes. With ``by_shares``, only shares count.
         """
         before, after = self._side(left), self._side(right)
-        compared = compare(before.value, after.value, smallest_change)
+        compared = compare(before.value, after.value, smallest_change, by_shares)
         result = QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
-        return with_memory_change(self, left, right, result)
+        return result if by_shares else with_memory_change(self, left, right, result)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""
@@ -338,6 +340,8 @@ class Querier:
         with_profiles = {tuple(one.labels) for reply in found.replies for one in reply.points}
         averages = tuple(one for one in gauge_averages(_integrals(found)) if one.labels in with_profiles)
         return QueryResult(averages, found.sources, found.rows)
+
+    levels = gauge_averages  #: the name in 0.7.0
 
     def step_series(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]

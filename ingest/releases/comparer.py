@@ -1,30 +1,29 @@
-"""Compares two selections by function. If calls are counted, also compares each route's or task's cost per call."""
+"""Gives the verdict on a release. Pages, reports, notifications, MCP and ``phlare compare`` all get it from here."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import numpy as np
 
-from ingest.profiles.calls import QUERIES, WHOLE_SERVICE, Handler
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.columns import Labels
-from ingest.querier.observations import INSTANCE_LABELS, first_step_ms, refined_step_ms
+from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.service import Querier
-from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
-from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
-from ingest.releases.analysis.counted import HandlerShares, with_handlers
-from ingest.releases.analysis.per_call import CallSide, CallTotals, HandlerChange, handler_changes
-from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.query_source import query_source
+from ingest.releases.analysis.call_changes import CallComparison
+from ingest.releases.analysis.comparison import Comparison
+from ingest.releases.analysis.counted import with_calls
+from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
 from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
+from ingest.releases.calls.steps import step_length_ms, with_profiles
+from ingest.releases.queries import QueryLog
+from ingest.time_units import MS_PER_SECOND
 
-#: Maximum number of handlers whose additional queries are traced to a line. Each takes two queries.
-_MOST_TRACED: Final = 3
+#: Profiles that are closer in time than this count as one observation.
+_LEAST_STEP_MS: Final = 5 * MS_PER_SECOND
+#: Read around the CPU profiles, because an upload with calls has no CPU profile if no sample fell into it.
+_MARGIN_MS: Final = 60 * MS_PER_SECOND
 
 
 class Comparer(Protocol):
@@ -35,108 +34,61 @@ class Comparer(Protocol):
 
 
 class PerCallComparer:
-    """Compares the cost per call of routes and tasks, in addition to functions. Thread-safe."""
+    """Compares routes and tasks, in addition to functions.
+
+    Thread-safe. All methods raise QueryRejectedError and UnavailableError.
+    """
 
     def __init__(self, querier: Querier, counts: CallCounts) -> None:
         self._querier = querier
         self._counts = counts
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
-        """Return the handlers and functions that changed. Raises QueryRejectedError and UnavailableError."""
-        by_function = self._querier.compare(left, right, smallest_change)
-        found, cpu = by_function.value, right.profile_type
-        if cpu is None or not cpu.is_cpu_time or found.verdict is ComparisonVerdict.UNSURE:
-            return by_function
-        results: list[QueryResult[Any]] = [by_function]
+        """Return the handlers and functions that changed."""
+        if right.profile_type is None or not right.profile_type.is_cpu_time:
+            return self._querier.compare(left, right, smallest_change)
+        log = QueryLog()
+        sides = [self._narrowed(one, log) for one in (left, right)]
+        by_function = self._querier.compare(sides[0], sides[1], smallest_change)
+        found = log.value(by_function)
         try:
-            found = self._per_call(found, (left, right), cpu, smallest_change, results)
+            calls = self._call_comparer(sides, log)
+            if isinstance(calls, str):
+                found = replace(found, why_not_per_call=calls)
+            else:
+                found = with_calls(found, calls.compare(smallest_change), calls, smallest_change)
         except QueryRejectedError as error:
             found = replace(found, why_not_per_call=str(error))
-        return QueryResult(found, together([one.sources for one in results]), by_function.profiles)
+        return replace(log.result(found), profiles=by_function.profiles)
 
-    def _per_call(
-        self,
-        found: Comparison,
-        selections: Sequence[Selection],
-        cpu: ProfileType,
-        smallest_change: float,
-        results: list[QueryResult[Any]],
-    ) -> Comparison:
-        """Add the changes per call to ``found``. The result of each query is appended to ``results``."""
-        counted = []
-        for sel in selections:
-            results.append(result := self._counted(sel))
-            if result.value.source is CallSource.NONE:
-                return replace(found, why_not_per_call=result.value.problem)
-            counted.append(result.value)
-        changes = changes_per_call(counted[0], counted[1], cpu, smallest_change)
-        if changes is None:
-            return replace(found, why_not_per_call="No route or task has enough calls on both sides.")
-        traced = [self._traced(one, selections, results) for one in changes[:_MOST_TRACED]]
-        shares = _handler_shares(counted, cpu)
-        return with_handlers(found, (*traced, *changes[_MOST_TRACED:]), shares, smallest_change)
+    def compare_calls(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[CallComparison]:
+        """Return the same handlers as :meth:`compare`, without comparing functions. Both sides select CPU time."""
+        log = QueryLog()
+        calls = self._call_comparer([self._narrowed(one, log) for one in (left, right)], log)
+        return log.result(CallComparison(None, (), calls) if isinstance(calls, str) else calls.compare(smallest_change))
 
-    def _counted(self, sel: Selection) -> QueryResult[CountedCalls]:
-        step_ms = first_step_ms(*self._querier.bounds(sel))
-        result = self._counts.of(sel, step_ms, also=(QUERIES,))
-        filled = np.count_nonzero(sum(one.calls for one in result.value.series))
-        if (finer_ms := refined_step_ms(step_ms, int(filled))) < step_ms / 2:
-            return self._counts.of(sel, finer_ms, also=(QUERIES,))
-        return result
-
-    def _traced(
-        self, change: HandlerChange, selections: Sequence[Selection], results: list[QueryResult[Any]]
-    ) -> HandlerChange:
-        if change.query_sign <= 0:
-            return change
-        left, right = (
-            self._querier.merge_by_location(
-                replace(sel, matchers=(*sel.matchers, *change.handler.matchers), profile_type=QUERIES)
-            )
-            for sel in selections
-        )
-        results += (left, right)
+    def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
+        """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""
+        start_ms, end_ms = self._querier.bounds(sel)
+        filled = log.value(with_profiles(self._querier, sel))
+        margin_ms = max(_MARGIN_MS, (STEPS * _LEAST_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
         return replace(
-            change, query_source=query_source(left.value, change.left.calls, right.value, change.right.calls)
+            sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=min(end_ms, filled.end_ms + margin_ms)
         )
 
+    def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
+        """Read the calls of both sides. If a side has none, return the reason."""
+        counted = []
+        for sel in sides:
+            counted.append(self._counted(sel, log))
+            if counted[-1].source is CallSource.NONE:
+                return counted[-1].problem
+        return CallComparer(self._querier, self._counts, log, sides, counted)
 
-def changes_per_call(
-    left: CountedCalls, right: CountedCalls, cpu: ProfileType, smallest_change: float
-) -> tuple[HandlerChange, ...] | None:
-    """Return the handlers whose cost per call changed significantly, or None if there are too few calls to tell."""
-    handlers = sorted({one.handler for side in (left, right) for one in side.series if one.handler is not None})
-    # Only a profiler that counts calls counts queries. Without any, it sends no profile of them.
-    has_queries = left.source is right.source is CallSource.PROFILE
-    before, after = (_call_side(side, handlers, cpu, has_queries) for side in (left, right))
-    return handler_changes(handlers, before, after, smallest_change)
-
-
-def _handler_shares(counted: Sequence[CountedCalls], cpu: ProfileType) -> HandlerShares | None:
-    totals: dict[Handler | None, F64] = defaultdict(lambda: np.zeros(2))
-    for at, side in enumerate(counted):
-        for one in side.series:
-            totals[one.handler][at] += np.sum(one.values.get(cpu, 0.0))
-    if WHOLE_SERVICE in totals:
-        return None
-    shares = np.array([total for handler, total in totals.items() if handler is not None]) / sum(totals.values())
-    return HandlerShares(*shares.T)
-
-
-def _call_side(counted: CountedCalls, handlers: Sequence[Handler], cpu: ProfileType, has_queries: bool) -> CallSide:
-    """Sum all series by step and by instance, using only the steps that have call counts."""
-    column = {one: at for at, one in enumerate(handlers)}
-    nothing = np.zeros(counted.steps)
-    steps = np.zeros((3, counted.steps, len(handlers)))
-    instances: dict[Labels, F64] = {}
-    whole_ns = 0.0
-    for one in counted.series:
-        queries = one.values.get(QUERIES, nothing) if has_queries else nothing
-        lines = np.array([one.calls, one.values.get(cpu, nothing), queries]) * one.covered
-        whole_ns += lines[1].sum()
-        if one.handler is not None:
-            instance = tuple(pair for pair in one.process if pair[0] in INSTANCE_LABELS)
-            steps[:, :, column[one.handler]] += lines
-            instances.setdefault(instance, np.zeros((3, len(handlers))))[:, column[one.handler]] += lines.sum(axis=1)
-    by_instance = np.reshape(list(instances.values()), (len(instances), 3, len(handlers))).swapaxes(0, 1)
-    return CallSide(CallTotals(*steps), CallTotals(*by_instance), whole_ns)
+    def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
+        step_ms = step_length_ms(sel, STEPS, 1)
+        found = log.value(self._counts.of(sel, step_ms, also=COMPARED_TYPES))
+        filled = int(np.count_nonzero(sum(one.calls for one in found.series)))
+        if 2 * filled < found.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
+            return log.value(self._counts.of(sel, finer_ms, also=COMPARED_TYPES))
+        return found

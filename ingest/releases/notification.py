@@ -1,9 +1,8 @@
-"""Sends a notification about the CPU impact of each new release, once there are enough profiles to measure it."""
+"""Sends a notification about each new release, once there are enough profiles to judge it."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from typing import Any, Final, Protocol
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -11,11 +10,9 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict, FunctionChange
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.documents import function_document, handler_document
-from ingest.releases.analysis.memory import MemoryChange
-from ingest.releases.analysis.per_call import HandlerChange
-from ingest.releases.analysis.summary import sentence
+from ingest.releases.analysis.summary import caveat, sentence
 from ingest.releases.comparer import Comparer
 from ingest.releases.detection import Release, Releases
 from ingest.releases.status import ReleaseStatus, release_status
@@ -110,10 +107,11 @@ def message_of(
 ) -> Message:
     """Build the notification. Chat services display its ``text`` field, so names in that field are escaped."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
-    summary = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
+    summary = sentence(found, profile_type, SMALLEST_CHANGE, escape=escape)
+    unjudged = f" {caveat(found, escape)}" if found.not_compared else ""
     note = " (no longer running)" if status.is_withdrawn else " (a rollback)" if status.is_rollback else ""
     return {
-        "text": f"{service} {version}{note}, compared with {before}: {summary}",
+        "text": f"{service} {version}{note}, compared with {before}: {summary}{unjudged}",
         "tenant": tenant,
         "service_name": release.service_name,
         "release": release.value,
@@ -125,27 +123,3 @@ def message_of(
         "is_withdrawn": status.is_withdrawn,
         "is_rollback": status.is_rollback,
     }
-
-
-def escaped(found: Comparison, escape: Escape) -> Comparison:
-    """Return a copy of the comparison with all names escaped."""
-
-    def function(one: FunctionChange) -> FunctionChange:
-        within = one.within and replace(one.within, caller=escape(one.within.caller))
-        return replace(one, function=escape(one.function), callers=tuple(map(escape, one.callers)), within=within)
-
-    def handler(one: HandlerChange) -> HandlerChange:
-        name, source = (text and escape(text) for text in (one.handler.name, one.query_source))
-        return replace(one, handler=one.handler._replace(name=name), query_source=source)
-
-    def memory(one: MemoryChange) -> MemoryChange:
-        process, name = (text and escape(text) for text in (one.process, one.function))
-        return replace(one, process=process, function=name)
-
-    return replace(
-        found,
-        memory=found.memory and memory(found.memory),
-        findings=tuple(map(function, found.findings)),
-        moved=tuple((escape(old), escape(new)) for old, new in found.moved),
-        handlers=found.handlers and tuple(map(handler, found.handlers)),
-    )

@@ -20,9 +20,9 @@ class QueryLog:
     def value(self, result: QueryResult[T]) -> T:
         """Record a result and return its value."""
         self._sources = together([self._sources, result.sources])
-        self._profiles += result.profiles
+        self._profiles = max(self._profiles, result.profiles)
         return result.value
 
     def result(self, value: T) -> QueryResult[T]:
-        """Wrap ``value`` with the combined report and profile count of all recorded results."""
+        """Wrap ``value`` with the combined report of all recorded results, and their largest number of profiles."""
         return QueryResult(value, self._sources, self._profiles)

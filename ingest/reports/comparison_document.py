@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Final
 
 from ingest.attention.findings import difference, explore
 from ingest.profiles.labels.selector import selector_text
+from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ChangeKind, FunctionChange
-from ingest.releases.analysis.summary import caveat, describe_handler, sentence
-from ingest.releases.notification import escaped
+from ingest.releases.analysis.summary import MOST_DESCRIBED, caveat, sentence
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames
@@ -69,12 +68,12 @@ def comparison_section(
 
     ``cores`` is the CPU usage of the comparison's right side.
     """
-    others = map(describe_handler, (escaped(one.found, style.escape).handlers or ())[1:])
+    others = (describe_handler(other, escape=style.escape) for other in (one.found.handlers or ())[MOST_DESCRIBED:])
     return Section(
         title,
         verdict=one.found.verdict.value,
         lead=comparison_summary(one, style),
-        sentences=list(filter(None, (one.found.why_unsure, caveat(one.found), *others))),
+        sentences=list(filter(None, (one.found.why_unsure, caveat(one.found, style.escape), *others))),
         table=_functions(one, style, cores),
         flames=_pictures(one, captions, style),
         link=Text("Open the comparison", url) if (url := style.url(difference(one.left, one.right))) else None,
@@ -85,8 +84,7 @@ def comparison_summary(one: Explanation, style: Style) -> str:
     """Summarize a comparison in words."""
     kind = one.right.profile_type
     assert kind is not None
-    shown = replace(kind, sample_type=style.escape(kind.sample_type))
-    return sentence(escaped(one.found, style.escape), shown, SMALLEST_CHANGE)
+    return sentence(one.found, kind, SMALLEST_CHANGE, escape=style.escape)
 
 
 def source_location(line: Line, style: Style) -> str:

@@ -13,6 +13,7 @@ from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
 from ingest.releases.analysis.shared_tree import ABSENT
 from ingest.releases.comparer import Comparer
@@ -79,7 +80,7 @@ class Explanation:
         The value is None if there is no such change: no function was identified as a cause, and the CPU time per call
         did not change for any route or task.
         """
-        if handler := next((one for one in self.found.handlers or () if one.cpu_sign), None):
+        if handler := next((one for one in self.found.handlers or () if Measure.CPU in one.sizes), None):
             return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total
         return next((self.added_share(one) for one in self.functions if one.is_cause), None)
 

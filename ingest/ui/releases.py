@@ -7,9 +7,10 @@ from urllib.parse import parse_qsl
 
 from ingest.attention.findings import difference
 from ingest.profiles.calls import Handler
+from ingest.releases.analysis.call_changes import HandlerChange
+from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ComparisonVerdict
-from ingest.releases.analysis.per_call import HandlerChange
-from ingest.releases.analysis.summary import caveat, describe_handler, sentence
+from ingest.releases.analysis.summary import caveat, sentence
 from ingest.releases.notification import SMALLEST_CHANGE
 from ingest.ui.figures import as_datetime, call_figures, shown_share
 from ingest.ui.service_scope import ServiceScope
@@ -75,7 +76,7 @@ def handler_verdicts(scope: ServiceScope) -> dict[Handler, dict[str, Any]]:
 
 
 def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, Any]:
-    trend = "worse" if max(one.cpu_sign, one.query_sign) > 0 else "better"
+    trend = "worse" if one.is_worse else "better"
     return {
         "trend": trend,
         "brief": trend,

@@ -16,6 +16,7 @@ from ingest.adapters.alerting import attention_records
 from ingest.attention.alerts import alert_subject, of_alerts
 from ingest.attention.current import of_inbox, of_server
 from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
+from ingest.attention.releases import WaitingRelease, waiting_releases
 from ingest.attention.watch import AttentionState, AttentionWatch
 from ingest.inbox.types import METRICS_PUSH, HourCount, Row
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
@@ -55,7 +56,6 @@ take_back = attention_records.take_back
 
 def judge() -> None:
     """Analyse the profiles of all tenants that are due. Errors are logged, and a later run retries."""
-    pause_ms = round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000)
     since_ms = _now_ms() - _ACTIVE_MS
     try:
         # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
@@ -66,10 +66,14 @@ def judge() -> None:
     for tenant, last_push_ms in tenants.items():
         try:
             state = attention_records.read_state(tenant)
-            if state.is_due(last_push_ms, _now_ms(), pause_ms):
+            if state.is_due(last_push_ms, _now_ms(), _pause_ms()):
                 attention_records.write_state(tenant, _tried(tenant, state))
         except UnavailableError as error:
             log.warning("attention_not_judged", tenant=tenant, problem=str(error))
+
+
+def _pause_ms() -> int:
+    return round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000)
 
 
 def _tried(tenant: str, state: AttentionState) -> AttentionState:
@@ -81,8 +85,8 @@ def _tried(tenant: str, state: AttentionState) -> AttentionState:
         found = _judged(tenant, state, now_ms)
     except (QueryRejectedError, UnavailableError) as error:
         log.warning("attention_not_judged", tenant=tenant, problem=str(error))
-        found = msgspec.structs.replace(state, problem=str(error))
-    return msgspec.structs.replace(found, tried_ms=now_ms, took_ms=_now_ms() - now_ms)
+        found = msgspec.structs.replace(state, problem=str(error), is_behind=False)
+    return msgspec.structs.replace(found, tried_ms=now_ms)
 
 
 def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
@@ -91,8 +95,12 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
         service = row.document["service_name"]
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
-    watch = AttentionWatch(querier, get_comparer(), processes.get_history(), processes.get_releases(), draw)
+    watch = AttentionWatch(
+        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, time.monotonic, _pause_ms()
+    )
     found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
+    for problem, services in found.failed.items():
+        log.warning("attention_not_judged", tenant=tenant, services=services, problem=problem)
     charts = dict(_charts_of_alerts(tenant))
     return msgspec.structs.replace(found, charts=charts, judged_ms=now_ms, problem="")
 
@@ -148,6 +156,7 @@ class Attention:
     has_profiles: bool  #: whether the tenant is known to have profiles
     has_only_metrics: bool  #: whether it has metrics, and no recent profiles
     unknown: tuple[str, ...]  #: errors that made the result incomplete
+    waiting: tuple[WaitingRelease, ...] = ()
 
 
 def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attention:
@@ -171,6 +180,11 @@ def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attent
     hours: list[HourCount] = known(lambda: get_inbox().hours(tenant, now_ms), [])
     if state.problem:
         unknown.append(f"The profiles cannot be analysed: {state.problem}")
+    for problem, services in state.failed.items():
+        whose = (
+            "" if "" in services else f" of {services[0]}" if len(services) == 1 else f" of {len(services)} services"
+        )
+        unknown.append(f"The profiles{whose} cannot be analysed: {problem}")
     seen: list[Dismissal] = known(lambda: attention_records.aside(tenant, person), [])
     found = worst_first(
         [
@@ -195,6 +209,7 @@ def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attent
         has_profiles,
         has_metrics and not has_profiles,
         tuple(dict.fromkeys(unknown)),
+        tuple(waiting_releases(state.releases, now_ms)),
     )
 
 

@@ -23,7 +23,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.releases.analysis.comparison import FunctionChange
-from ingest.releases.analysis.summary import caveat, describe_handler, sentence
+from ingest.releases.analysis.summary import caveat, summary_lines
 from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.
@@ -61,14 +61,15 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     assert after.profile_type is not None
     before = typed(_base_of(caller, args, after), after.profile_type.id)
     found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
+    first, *others = (shown(one, _SENTENCE_CHARS) for one in summary_lines(found, after.profile_type, _SMALLEST_CHANGE))
     report = TextBuilder(_link(caller, before, after))
     report.add(
-        shown(sentence(found, after.profile_type, _SMALLEST_CHANGE), _SENTENCE_CHARS),
-        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found)}".rstrip(),
+        first,
+        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found, shown)}".rstrip(),
         f"Before: {about(before)}: {amount(before, found.left.total, found.left.profiles)}",
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )
-    report.add(*(shown(describe_handler(one), _SENTENCE_CHARS) for one in (found.handlers or ())[1:]))
+    report.add(*others)
     if found.findings:
         report.add("Columns: total share before, total share after, significance, function, callers:")
     report.add(*map(_row, found.findings))

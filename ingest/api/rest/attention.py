@@ -34,10 +34,19 @@ class FindingShownResponse(serializers.Serializer):
     is_aside = serializers.BooleanField(help_text="Whether the finding was dismissed and has not changed since.")
 
 
+class WaitingReleaseResponse(serializers.Serializer):
+    """A release that has no verdict yet."""
+
+    service = serializers.CharField()
+    release = serializers.CharField()
+    text = serializers.CharField()
+
+
 class AttentionResponse(ShownResponse):
     """All findings, the most severe first."""
 
     findings = FindingShownResponse(many=True)
+    waiting = WaitingReleaseResponse(many=True)
     judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were last analysed.")
     unknown = serializers.ListField(child=serializers.CharField(), help_text="Checks that failed, with the reasons.")
 
@@ -59,6 +68,7 @@ class AttentionView(ApiView):
                     *(_finding(one, is_aside=False) for one in found.findings),
                     *(_finding(one, is_aside=True) for one in found.aside),
                 ],
+                "waiting": [one._asdict() for one in found.waiting],
                 "judged_ms": found.judged_ms or None,
                 "unknown": found.unknown,
             }

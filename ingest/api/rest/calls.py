@@ -60,7 +60,7 @@ class ReleaseCostsResponse(serializers.Serializer):
     after = PerCallResponse()
     verdict = serializers.ChoiceField(
         choices=[one.value for one in CostVerdict],
-        help_text="Whether the CPU time or the query count changed significantly.",
+        help_text="Whether failures, CPU time, queries or duration changed significantly.",
     )
 
 

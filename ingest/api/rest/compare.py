@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from typing import Any
 
 from django.http import HttpResponse
@@ -16,9 +15,9 @@ from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
 from ingest.querier.types import Selection
-from ingest.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, ComparisonVerdict
-from ingest.releases.analysis.documents import function_document, handler_document
-from ingest.releases.analysis.summary import caveat, functions_named, sentence
+from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
+from ingest.releases.analysis.documents import comparison_document
+from ingest.wiring import processes
 from ingest.wiring.metrics import get_comparer
 
 
@@ -31,6 +30,11 @@ class CompareQuery(DiffQuery):
         min_value=0.1,
         max_value=100.0,
         help_text="Smallest change to report, in percentage points.",
+    )
+    method = serializers.ChoiceField(
+        choices=["auto", "shares"],
+        default="auto",
+        help_text="`shares` compares only the shares of functions, and puts no change down to the load.",
     )
 
 
@@ -86,10 +90,24 @@ class MeanCallResponse(serializers.Serializer):
     calls = serializers.IntegerField()
     cpu_ns = serializers.FloatField()
     queries = serializers.FloatField(help_text="Number of SQL queries per call; 0 if the profiler does not count them.")
+    sql_ns = serializers.FloatField(help_text="Time in SQL queries per call.")
+    duration_ns = serializers.FloatField(allow_null=True, help_text="Null if the profiler does not send it.")
+    median_ns = serializers.FloatField(allow_null=True)
+    p95_ns = serializers.FloatField(allow_null=True)
+    failure_rate = serializers.FloatField(allow_null=True, help_text="Fraction of the calls that failed.")
 
 
-class HandlerChangeResponse(serializers.Serializer):
-    """A route or task whose cost per call changed significantly."""
+class LineCauseResponse(serializers.Serializer):
+    """The line of application code or of a template that accounts for the largest part of a change."""
+
+    function = serializers.CharField()
+    file = serializers.CharField()
+    line = serializers.IntegerField()
+    detail = serializers.CharField(help_text="The library function, SQL statement or exception class, if known.")
+
+
+class HandlerNameResponse(serializers.Serializer):
+    """Identifies a route or task."""
 
     label = serializers.CharField(
         help_text=(
@@ -100,6 +118,17 @@ class HandlerChangeResponse(serializers.Serializer):
     name = serializers.CharField(help_text="The value of the label that identifies the handler.")
     method = serializers.CharField(help_text="The HTTP method; empty if the profiler does not send it.")
     variant = serializers.CharField(help_text="The part of a catch-all route, such as a page type; usually empty.")
+
+
+class UncomparedHandlerResponse(HandlerNameResponse):
+    """A route or task without a verdict."""
+
+    reason = serializers.CharField()
+
+
+class HandlerChangeResponse(HandlerNameResponse):
+    """A route or task that changed significantly, or that is new and expensive."""
+
     left = MeanCallResponse()
     right = MeanCallResponse()
     cpu_change = serializers.CharField(
@@ -110,11 +139,16 @@ class HandlerChangeResponse(serializers.Serializer):
         allow_null=True,
         help_text="Change of the queries per call: `grew` or `shrank`. Null if there is no significant change.",
     )
+    duration_change = serializers.CharField(allow_null=True, help_text="The same for the duration.")
+    sql_time_change = serializers.CharField(allow_null=True, help_text="The same for the time in SQL queries.")
+    failure_change = serializers.CharField(allow_null=True, help_text="The same for the failure rate.")
+    is_new = serializers.BooleanField(help_text="Whether the baseline has no calls of it.")
+    cause = LineCauseResponse(allow_null=True)
     query_source = serializers.CharField(help_text="The `file:line` that issues the additional queries, if known.")
     points = serializers.FloatField(
         help_text=(
-            "The cost that the change adds at equal traffic. This is a percentage of all CPU time or of all "
-            "queries, whichever percentage is larger."
+            "The cost that the change adds at equal traffic. This is a percentage of all CPU time, queries, duration "
+            "or SQL time, or of the handler's calls that fail, whichever percentage is largest."
         )
     )
 
@@ -123,6 +157,9 @@ class CompareResponse(ValuesResponse):
     """Changes between two selections, and their causes."""
 
     sentence = serializers.CharField()
+    lines = serializers.ListField(
+        child=serializers.CharField(), help_text="The summary, with one line per changed route or task."
+    )
     named = serializers.ListField(
         child=serializers.CharField(), help_text="The functions that the summary sentence mentions, in order."
     )
@@ -130,12 +167,11 @@ class CompareResponse(ValuesResponse):
     why_unsure = serializers.CharField(
         help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
     )
-    caveat = serializers.CharField(
-        help_text="An alternative explanation that the comparison cannot rule out. Empty unless the verdict is `load`."
-    )
+    caveat = serializers.CharField(help_text="What the comparison could not judge or rule out.")
     per_call = serializers.BooleanField(help_text="Whether routes and tasks were compared by their cost per call.")
     why_not_per_call = serializers.CharField(help_text="Why CPU time could not be compared per call, if it could not.")
-    handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, largest change first.")
+    handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, the worst first.")
+    not_compared = UncomparedHandlerResponse(many=True)
     left = SizeResponse()
     right = SizeResponse()
     findings = FindingResponse(
@@ -164,22 +200,14 @@ class CompareView(ApiView):
         query = self.read_query(CompareQuery)
         left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))
         smallest_change = query["smallest_change"] / 100
-        result = get_comparer().compare(left, right, smallest_change)
-        found = result.value
+        if query["method"] == "shares":
+            result = processes.get_querier().compare(left, right, smallest_change, by_shares=True)
+        else:
+            result = get_comparer().compare(left, right, smallest_change)
         return self.result_response(
             result,
-            sentence=sentence(found, query["left"]["profile_type"], smallest_change),
-            named=functions_named(found),
-            verdict=found.verdict,
-            why_unsure=found.why_unsure,
-            caveat=caveat(found),
-            per_call=found.handlers is not None,
-            why_not_per_call=found.why_not_per_call,
-            handlers=[handler_document(one) for one in (found.handlers or ())[:MAX_FINDINGS]],
+            **comparison_document(result.value, query["left"]["profile_type"], smallest_change),
             **about_values(query["left"]["profile_type"]),
-            left=asdict(found.left),
-            right=asdict(found.right),
-            findings=[function_document(one) for one in found.findings],
             smallest_change_points=query["smallest_change"],
         )
 

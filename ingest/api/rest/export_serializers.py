@@ -35,6 +35,9 @@ class TopQuery(FramesQuery, SampleQuery):
     limit = CountField(
         required=False, default=100, min_value=1, max_value=10_000, help_text="Maximum number of functions to return."
     )
+    by_file = serializers.BooleanField(
+        default=False, help_text="List functions of one name in different files separately, as `name (file)`."
+    )
 
 
 class DiffQuery(serializers.Serializer):

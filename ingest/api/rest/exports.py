@@ -30,6 +30,7 @@ from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
+from ingest.profiles.stacks.namesakes import with_distinct_names
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from ingest.wiring import processes
@@ -115,8 +116,9 @@ class TopView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the functions of the matching profiles with self and total values, the largest self value first."""
         query = self.read_query(shapes.TopQuery)
-        result = processes.get_querier().merge_by_name(_selection(self.tenants(), query), None)
-        rows = top_functions(result.value)
+        querier, selection = processes.get_querier(), _selection(self.tenants(), query)
+        result = querier.merge_by_location(selection) if query["by_file"] else querier.merge_by_name(selection, None)
+        rows = top_functions(with_distinct_names(result.value) if query["by_file"] else result.value)
         return self.result_response(
             result,
             **about_values(query["profile_type"]),

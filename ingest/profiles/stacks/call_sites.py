@@ -10,8 +10,11 @@ import numpy as np
 
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
-#: Files of the standard library, of installed packages and of the profiler.
-_LIBRARY_FILE: Final = re.compile(r"^<|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent)/")
+#: Files of standard libraries, of installed packages and of the profiler, in Python, Node.js, Go, Ruby and Rust.
+_LIBRARY_FILE: Final = re.compile(
+    r"^<|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
+    r"|node_modules|pkg/mod|(?:local|lib)/go(?:-[\d.]+)?/src|rustc|\.cargo)/|(?:^|/)(?:gems|vendor)/.*\.(?:go|rb|php)$"
+)
 #: Scripts that only start a program: the console scripts of servers and tools, and Django's ``manage.py``.
 _LAUNCHER_FILE: Final = re.compile(r"(?:^|/)(?:(?:bin|Scripts)/[^/.]+(?:\.exe/__main__\.py)?|manage\.py)$")
 #: Library code that dispatches work, as ``file function``. Its callers started a server or passed a request on, and

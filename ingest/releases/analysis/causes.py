@@ -26,6 +26,8 @@ _MOSTLY: Final = 0.5
 #: A function counts as called more often if its parts deviate from even growth by less than this fraction of the
 #: growth.
 _EVENLY: Final = 0.25
+#: Work counts as replaced if less than this fraction of it is left.
+_REPLACED: Final = 0.25
 
 
 def causes(
@@ -42,6 +44,22 @@ def causes(
         _grown(tree, (before, after), _new(tree, 0), grown, max(smallest_change, least)),
         _grown(tree, (after, before), _new(tree, 1), shrunk, max(smallest_change * load.scale, least)),
     )
+
+
+def is_relocated(tree: SharedTree, function: int, side: int) -> bool:
+    """Return whether a function that exists only on ``side`` replaces other work of its callers.
+
+    This is the case after renaming, extracting or wrapping a function.
+    """
+    is_mine = tree.is_outermost & (tree.functions == function)
+    callers = tree.parents[is_mine]
+    while (is_absent := (tree.totals[1 - side, callers] == 0) & (callers > 0)).any():
+        callers[is_absent] = tree.parents[callers[is_absent]]
+    callers = np.unique(callers)
+    callees = np.flatnonzero(np.isin(tree.parents, callers))
+    here, there = (np.append(tree.totals[at, callees], tree.own(tree.totals[at])[callers]) for at in (side, 1 - side))
+    replaced = (there - here)[here < _REPLACED * there].sum()
+    return bool(replaced >= _MOSTLY * tree.totals[side, is_mine].sum())
 
 
 def _new(tree: SharedTree, side: int) -> NDArray[np.bool_]:

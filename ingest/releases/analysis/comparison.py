@@ -12,13 +12,15 @@ from typing import Final
 
 import numpy as np
 
+from ingest.profiles.calls import Handler
 from ingest.profiles.function_sums import FunctionSums, by_instance, by_step
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
-from ingest.releases.analysis.causes import causes
+from ingest.releases.analysis.call_changes import HandlerChange, UncomparedHandler
+from ingest.releases.analysis.causes import causes, is_relocated
 from ingest.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
 from ingest.releases.analysis.function_signs import FunctionSigns, FunctionTotals, function_signs
 from ingest.releases.analysis.memory import MemoryChange
-from ingest.releases.analysis.per_call import HandlerChange
 from ingest.releases.analysis.shared_tree import ABSENT, SharedTree, shared_tree
 from ingest.releases.analysis.significance import LEAST_STEPS
 
@@ -90,6 +92,17 @@ class CallerShares:
 
 
 @dataclass(frozen=True, slots=True)
+class FunctionCost:
+    """A function's CPU time per call of the handlers that run it. Both sides have the right side's mix of handlers."""
+
+    handlers: tuple[Handler, ...]
+    is_everywhere: bool  #: these handlers have nearly all calls of the service
+    left_ns: float
+    right_ns: float
+    site: CallSite | None  #: the line of application code that accounts for a growth
+
+
+@dataclass(frozen=True, slots=True)
 class FunctionChange:
     """A function whose share changed.
 
@@ -105,7 +118,8 @@ class FunctionChange:
     is_cause: bool  #: the change is significant, and neither load nor another function explains it
     load_points: float = 0.0  #: the part of ``points`` that is due to a change of load
     within: CallerShares | None = None  #: set for a cause whose overall shares are distorted by load
-    is_inside: bool = False  #: it changed relative to callers inside handlers, which load does not affect
+    is_relocated: bool = False  #: it is new or gone, and the other side does similar work in the same place
+    cost: FunctionCost | None = None  #: set for the main causes if calls are counted
 
     @property
     def points(self) -> float:
@@ -128,20 +142,25 @@ class Comparison:
     findings: tuple[FunctionChange, ...] = ()
     why_unsure: str = ""
     moved: tuple[tuple[str, str], ...] = ()  #: (old, new) pairs in which one function replaced another
-    #: The routes and tasks whose cost per call changed, largest first. None if the sides were not compared per call.
+    #: The routes and tasks that changed, the worst first. None if the sides were not compared per call.
     handlers: tuple[HandlerChange, ...] | None = None
     why_not_per_call: str = ""
     memory: MemoryChange | None = None  #: set if the memory in use of a process changed, which decides the verdict
+    not_compared: tuple[UncomparedHandler, ...] = ()
+    limits: tuple[str, ...] = ()  #: see :attr:`CallComparison.limits`
 
 
-def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
-    """Compare two sides, ignoring changes in share below ``smallest_change``."""
+def compare(left: Side, right: Side, smallest_change: float, by_shares: bool = False) -> Comparison:
+    """Compare two sides, ignoring changes in share below ``smallest_change``.
+
+    With ``by_shares``, no change is put down to the load.
+    """
     sizes = left.size, right.size
     for size, name in zip(sizes, ("first", "second"), strict=True):
         if not size.total:
             return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
     tree = shared_tree(left.merged, right.merged)
-    load = plain_shares(tree) if right.is_gauge else equal_load(tree, _process_ratio(left, right))
+    load = plain_shares(tree) if right.is_gauge or by_shares else equal_load(tree, _process_ratio(left, right))
     columns = {name: at for at, name in enumerate(dict.fromkeys(
         name for side in (left, right) for one in side.sums for name in one.names
     ))}  # fmt: skip
@@ -220,8 +239,7 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
         callers = tuple(tree.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
         is_load = not in_code and overall * change > 0
         load_points = 100 * (change if is_load else round(change - remainder, 6))
-        is_certain, is_inside = in_code or is_load, inside * remainder > 0
-        found.append(FunctionChange(name, kind, was, now, callers, is_certain, False, load_points, None, is_inside))
+        found.append(FunctionChange(name, kind, was, now, callers, in_code or is_load, False, load_points))
     return found
 
 
@@ -231,8 +249,10 @@ def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
     A change of load can distort the function's share of the whole profile. In that case, also record the function's
     share of its main caller, for both sides.
     """
-    is_distorted = abs(one.load_points) > _DISTORTED * abs(one.code_points)
-    if not is_distorted or one.change in (ChangeKind.NEW, ChangeKind.GONE):
+    if one.change in (ChangeKind.NEW, ChangeKind.GONE):
+        side = int(one.change is ChangeKind.NEW)
+        return replace(one, is_cause=True, is_relocated=is_relocated(tree, tree.names.index(one.function), side))
+    if abs(one.load_points) <= _DISTORTED * abs(one.code_points):
         return replace(one, is_cause=True)
     nodes = np.flatnonzero(tree.is_outermost & (tree.functions == tree.names.index(one.function)))
     callers = tree.functions[tree.contexts()[nodes]]

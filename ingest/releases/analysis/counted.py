@@ -1,66 +1,124 @@
-"""Combines the comparison of functions with the comparison of costs per call.
+"""Combines the comparison of functions with the comparison of calls.
 
-Where the two comparisons disagree, exact call counts take precedence over the load that was estimated from stacks.
+Stacks alone can only estimate how the load has changed. Where calls are counted, a function must have changed within
+the handlers that run it. This also finds code that adds a little to every request, but too little to any one route.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from itertools import compress
+from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from ingest.profiles.stacks.columns import I64
-from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, verdict_of
-from ingest.releases.analysis.per_call import HandlerChange
+from ingest.profiles.calls import Handler
+from ingest.releases.analysis.call_changes import CallComparison, Measure
+from ingest.releases.analysis.code_lines import PathValues, grown_line
+from ingest.releases.analysis.comparison import (
+    ChangeKind,
+    Comparison,
+    ComparisonVerdict,
+    FunctionChange,
+    FunctionCost,
+    verdict_of,
+)
 from ingest.releases.analysis.permutation_test import F64
 
-
-class HandlerShares(NamedTuple):
-    """Each request handler's share of the CPU time, on the left and on the right side of a comparison."""
-
-    left: F64
-    right: F64
-
-    def possible(self, left_share: float) -> tuple[float, float]:
-        """Return the lowest and highest share that an unchanged function can have on the right side.
-
-        ``left_share`` is its share on the left side. The result is a range because the handlers' shares have changed by
-        different factors, and it is unknown which handlers call the function.
-        """
-        order = np.argsort(np.arctan2(self.right, self.left))
-
-        def filled(handlers: I64) -> float:
-            left, right = ([0.0, *np.cumsum(side[handlers]), 1.0] for side in self)
-            return float(np.interp(left_share, left, right))
-
-        return filled(order), filled(order[::-1])
+#: Maximum number of functions that are checked by handler. Each takes up to four queries.
+_MOST_CHECKED: Final = 3
+#: This fraction of a function's change must remain within the handlers.
+_REMAINS: Final = 0.5
+#: A function runs everywhere if it was sampled in at least three handlers, which have this fraction of the calls.
+_EVERYWHERE: Final = 0.85
 
 
-def with_handlers(
-    found: Comparison, handlers: Sequence[HandlerChange], shares: HandlerShares | None, smallest_change: float
-) -> Comparison:
-    """Add the changes per call to a comparison.
+class HandlerCpu(NamedTuple):
+    """The CPU time of H handlers on the left and on the right side."""
 
-    ``shares`` is None if calls are counted only for the whole service, not per handler.
-    """
-    if shares is None and found.verdict is ComparisonVerdict.LOAD:
+    handlers: Sequence[Handler]
+    cpu_ns: F64  #: float64[2, H + 1]; the last column is the time outside calls
+    calls: F64  #: float64[2, H]
+    mean_ns: F64  #: float64[2, H], per call
+
+
+class FunctionSource(Protocol):
+    """Reads CPU time by handler. See :class:`ingest.releases.call_comparer.CallComparer`."""
+
+    def handler_cpu(self) -> HandlerCpu | None:
+        """Return all CPU time."""
+
+    def function_cpu(self, function: str) -> F64:
+        """Return the CPU time of one function."""
+
+    def function_stacks(self, function: str) -> Sequence[PathValues]:
+        """Return the stacks that contain a function."""
+
+
+def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource, smallest_change: float) -> Comparison:
+    """Add the verdicts on routes and tasks to a comparison of functions, and derive the overall verdict."""
+    cpu = source.handler_cpu()
+    if cpu is None and found.verdict is ComparisonVerdict.LOAD:
         return replace(found, why_not_per_call="Calls are not counted per route, and the mix of routes has changed.")
-    signs = {sign for one in handlers for sign in (one.cpu_sign, one.query_sign) if sign}
+    found = replace(
+        found,
+        handlers=calls.changes,
+        why_not_per_call=calls.problem,
+        not_compared=calls.not_compared,
+        limits=calls.limits,
+    )
+    if calls.changes is None and found.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD):
+        return found
+    cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
+    causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
+    if cpu is not None and calls.changes is not None:
+        checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MOST_CHECKED]]
+        causes = [*filter(None, checked), *(causes[_MOST_CHECKED:] if all(checked) else ())]
+    code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
+    others = [
+        replace(one, is_cause=False, within=None, load_points=one.load_points if code_signs else one.points)
+        if one.is_certain
+        else one
+        for one in found.findings
+        if one.function not in {cause.function for cause in causes}
+    ]
+    signs = code_signs | {1 if one.is_worse else -1 for one in calls.changes or ()}
+    verdict = verdict_of(1 in signs, -1 in signs) if signs else ComparisonVerdict.EQUAL
+    return replace(found, verdict=verdict, why_unsure="", findings=(*causes, *others))
 
-    def checked(one: FunctionChange) -> FunctionChange:
-        if not one.is_certain or np.sign(one.code_points) in signs:
-            return one
-        if shares is not None and not one.is_inside:
-            lowest, highest = shares.possible(one.left_share)
-            if lowest - smallest_change < one.right_share < highest + smallest_change:
-                return replace(one, is_cause=False, within=None, load_points=one.points)
-        # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
-        is_contradicted = signs and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
-        return replace(one, is_cause=False, within=None) if is_contradicted else one
 
-    findings = sorted(map(checked, found.findings), key=lambda one: not one.is_cause)
-    signs |= {int(np.sign(one.code_points)) for one in findings if one.is_cause}
-    verdict = verdict_of(1 in signs, -1 in signs) if signs or found.moved else ComparisonVerdict.EQUAL
-    return replace(found, verdict=verdict, findings=tuple(findings), handlers=tuple(handlers))
+def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
+    """Return whether a function may be a cause, given the directions in which the CPU time of handlers changed."""
+    if np.sign(one.code_points) in cpu_signs:
+        return True
+    # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
+    is_contradicted = bool(cpu_signs) and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
+    return not (one.is_relocated or is_contradicted)
+
+
+def _by_handler(
+    one: FunctionChange, cpu: HandlerCpu, source: FunctionSource, cpu_signs: Collection[int], smallest_change: float
+) -> FunctionChange | None:
+    """Add a function's cost per call to its change. Return None if the mix of handlers explains the change."""
+    own_ns, sign = source.function_cpu(one.function), int(np.sign(one.code_points))
+    if 2 * own_ns[:, -1].sum() > own_ns.sum():
+        return one  # background work, on which calls have no bearing
+    parts = np.divide(own_ns, cpu.cpu_ns, out=np.zeros_like(own_ns), where=cpu.cpu_ns > 0)[:, :-1]
+    is_run = (cpu.mean_ns.min(axis=0) > 0) & (parts.max(axis=0) > 0)
+    weights = (cpu.cpu_ns / cpu.cpu_ns.sum(axis=1, keepdims=True)).max(axis=0)[:-1]
+    # Relative to the rest of its handler, because the share of a function that fills its handler cannot grow.
+    added = (parts[1] - parts[0]) / np.maximum(1 - parts.min(axis=0), _REMAINS)
+    remaining = sign * float(added[is_run] @ weights[is_run])
+    if remaining < max(smallest_change, _REMAINS * abs(one.code_points) / 100) and sign not in cpu_signs:
+        return None
+    if not is_run.any():
+        return one
+    calls = cpu.calls[1]
+    before, after = np.average((parts * cpu.mean_ns)[:, is_run], axis=1, weights=calls[is_run]).tolist()
+    if sign * (after - before) <= 0:
+        return None
+    is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= _EVERYWHERE * calls.sum()
+    was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
+    handlers = tuple(compress(cpu.handlers, is_run))
+    return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))

@@ -5,25 +5,56 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any, Final
 
-from ingest.releases.analysis.comparison import ChangeKind, FunctionChange
-from ingest.releases.analysis.per_call import HandlerChange
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.releases.analysis.call_changes import HandlerChange, Measure
+from ingest.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, Comparison, FunctionChange
+from ingest.releases.analysis.summary import caveat, functions_named, sentence, summary_lines
 
 _CHANGES: Final = {1: ChangeKind.GREW, 0: None, -1: ChangeKind.SHRANK}
+_CHANGE_FIELDS: Final = {
+    "cpu_change": Measure.CPU,
+    "query_change": Measure.QUERIES,
+    "duration_change": Measure.DURATION,
+    "sql_time_change": Measure.SQL_TIME,
+    "failure_change": Measure.FAILURES,
+}
+
+
+def comparison_document(found: Comparison, profile_type: ProfileType, smallest_change: float) -> dict[str, Any]:
+    """Return a whole comparison as a JSON object."""
+    return {
+        "sentence": sentence(found, profile_type, smallest_change),
+        "lines": summary_lines(found, profile_type, smallest_change),
+        "named": functions_named(found),
+        "verdict": found.verdict,
+        "why_unsure": found.why_unsure,
+        "caveat": caveat(found),
+        "per_call": found.handlers is not None,
+        "why_not_per_call": found.why_not_per_call,
+        "handlers": [handler_document(one) for one in (found.handlers or ())[:MAX_FINDINGS]],
+        "not_compared": [{**handler._asdict(), "reason": reason} for handler, reason in found.not_compared],
+        "left": asdict(found.left),
+        "right": asdict(found.right),
+        "findings": [function_document(one) for one in found.findings],
+    }
 
 
 def function_document(one: FunctionChange) -> dict[str, Any]:
     """Return a function's change as a JSON object."""
-    return {name: value for name, value in asdict(one).items() if name != "is_inside"} | {"points": one.points}
+    fields = {name: value for name, value in asdict(one).items() if name not in ("is_relocated", "cost")}
+    return fields | {"points": one.points}
 
 
 def handler_document(one: HandlerChange) -> dict[str, Any]:
     """Return a handler's change as a JSON object."""
+    of_queries = one.causes.get(Measure.QUERIES)
     return {
         **one.handler._asdict(),
         "left": asdict(one.left),
         "right": asdict(one.right),
-        "cpu_change": _CHANGES[one.cpu_sign],
-        "query_change": _CHANGES[one.query_sign],
-        "query_source": one.query_source,
+        **{name: _CHANGES[one.signs.get(measure, 0)] for name, measure in _CHANGE_FIELDS.items()},
+        "is_new": one.is_new,
+        "cause": one.cause and {**one.cause.site._asdict(), "detail": one.cause.detail},
+        "query_source": of_queries.site.position if of_queries else "",
         "points": one.points,
     }

@@ -107,7 +107,8 @@ def responsible_function(left: StackProfile, left_bytes: float, right: StackProf
         for name, own, _ in top_functions(profile):
             change[name] += own / total * signed_bytes / (right_bytes - left_bytes)
     largest = max(change, key=lambda name: change[name], default="")
-    return largest if change[largest] > 0.5 else ""
+    # Resident memory has no functions, only frames such as ``[anonymous memory]``.
+    return largest if change[largest] > 0.5 and not largest.startswith("[") else ""
 
 
 def memory_sentence(change: MemoryChange) -> str:

@@ -1,221 +1,175 @@
-"""Compares the CPU time and the SQL queries per call of each route or task.
-
-The same code takes more CPU time on a busy or slower machine. This noise affects all handlers of a process alike, so
-each handler is tested against the other handlers in the same time steps and instances. If most handlers change
-together, no handlers remain as a reference, and the change is reported only if it is large.
-"""
+"""Judges each route and task by its failures, CPU time, queries, duration and SQL time per call."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import compress
+from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
-from ingest.profiles.call_rows import ROUGH_NS
-from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.profiles.calls import LABEL_ROUTE, NO_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
-from ingest.releases.analysis.permutation_test import F64, Ratios, merged_rows
-from ingest.releases.analysis.significance import LEAST_STEPS, Observed, lasts, significant_signs
+from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
+from ingest.releases.analysis.call_totals import CallSide, Mask
+from ingest.releases.analysis.cpu_time import cpu_signs
+from ingest.releases.analysis.durations import LEAST_CHANGE, duration_signs, host_factors, least_change_ns
+from ingest.releases.analysis.exact_counts import failure_signs, query_signs, replayed
+from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.significance import COUNT_LEVEL, fisher_p_value
 
-#: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
-#: show in the handler's plain cost.
-LEAST_CHANGE: Final = 0.1
-#: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
-#: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
-LEAST_COMMON_CHANGE: Final = 0.3
-_COMMON_DEVIATIONS: Final = 3.0
-#: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
-#: handlers are noisier and weigh less.
-_FULL_VOTE: Final = 0.05
-#: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
-_UNDECIDED: Final = (0.4, 0.6)
-#: The smallest change in the queries per call, as a factor and as a number.
-LEAST_QUERY_FACTOR: Final = 1.5
-LEAST_QUERIES: Final = 2.0
+#: A handler with calls in too few steps is compared if it has this many calls on each side.
+LEAST_CALLS: Final = 10
 #: A handler's change in CPU time must amount to this fraction of the smallest change of a function.
 _OF_SMALLEST_CHANGE: Final = 0.25
-#: The number of intervals that each side is divided into, for single handlers and for all together.
-_INTERVALS: Final = 12
-_COMMON_INTERVALS: Final = 6
+#: A new handler is expensive if a call costs this many times the baseline's mean call, and at least ``_NEW_LEAST``,
+#: and if all its calls have ``_NEW_POINTS`` percent of the total.
+_NEW_FACTOR: Final = 2.0
+_NEW_LEAST: Final = {Measure.CPU: 20e6, Measure.QUERIES: 20.0}
+_NEW_POINTS: Final = 5.0
+#: A new handler is taken for a renamed one if a handler disappeared that cost at least this fraction per call.
+_RENAMED: Final = 2 / 3
+#: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
+_TOGETHER: Final = 0.6
 
-
-class CallTotals(NamedTuple):
-    """The totals of H handlers in n observations, as float64[n, H]."""
-
-    calls: F64
-    cpu_ns: F64
-    queries: F64
-
-    def of(self, handlers: NDArray[np.bool_]) -> CallTotals:
-        """Return the totals of the given handlers.
-
-        Observations in which none of these handlers has calls or CPU time are omitted.
-        """
-        rows = (self.calls[:, handlers] + self.cpu_ns[:, handlers]).any(axis=1)
-        return CallTotals(*(one[rows][:, handlers] for one in self))
-
-    def merged(self, most: int) -> CallTotals:
-        """Merge adjacent observations into groups of nearly equal size. ``most`` is the maximum number of groups."""
-        return CallTotals(*(merged_rows(one, most) for one in self))
-
-
-class CallSide(NamedTuple):
-    """The call totals of one side of a comparison, per time step (in time order) and per instance."""
-
-    steps: CallTotals
-    instances: CallTotals
-    cpu_ns: float  #: the total of the side, including the time outside calls
+_OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
+_SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
+_NO_OUTCOMES: Final = "Failures and percentiles were not compared, because only one side's profiler sends them."
 
 
 @dataclass(frozen=True, slots=True)
-class MeanCall:
-    """One handler's call count and mean cost per call, on one side of a comparison."""
+class Proposal:
+    """A comparison whose changes in duration are not confirmed yet, see :mod:`ingest.releases.analysis.tracing`."""
 
-    calls: int
-    cpu_ns: float
-    queries: float
-
-
-@dataclass(frozen=True, slots=True)
-class HandlerChange:
-    """A route or task whose cost per call changed significantly."""
-
-    handler: Handler  #: WHOLE_SERVICE if all handlers changed together; both sides then have the right side's mix
-    left: MeanCall
-    right: MeanCall
-    cpu_sign: int  #: 1 if the CPU time grew significantly, -1 if it shrank, otherwise 0
-    query_sign: int
-    #: What the change adds at equal traffic, in percent of all CPU time, or of all queries if that is more.
-    points: float
-    query_source: str = ""  #: ``file:line`` of the code that issues most of the additional queries
+    comparison: CallComparison
+    #: For each handler, the factor by which the other handlers' durations changed.
+    host_factors: dict[Handler, float] = field(default_factory=dict)
 
 
-def handler_changes(
-    handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float
-) -> tuple[HandlerChange, ...] | None:
-    """Return the handlers that changed, largest change first, or None if no handler has enough calls on both sides."""
-    steps_with_calls = np.minimum(*((one.steps.calls > 0).sum(axis=0) for one in (left, right)))
-    is_tested = steps_with_calls >= LEAST_STEPS
-    if not is_tested.any():
-        return None
-    handlers = [one for one, tested in zip(handlers, is_tested, strict=True) if tested]
-    sides = [CallSide(one.steps.of(is_tested), one.instances.of(is_tested), one.cpu_ns) for one in (left, right)]
-    calls, cpu_ns, queries = (np.array([side.steps[at].sum(axis=0) for side in sides]) for at in range(3))
-    cpu_points = _points(cpu_ns, calls, np.array([left.cpu_ns, right.cpu_ns]))
-    query_points = _points(queries, calls, queries.sum(axis=1))
-    is_material = np.abs(cpu_points) >= 100 * _OF_SMALLEST_CHANGE * smallest_change
-    cpu_signs = _cpu_signs(sides, cpu_ns, calls) * (is_material & (cpu_ns.max(axis=0) >= ROUGH_NS))
-    query_signs = _query_signs(sides, queries / calls)
-    found = [
-        HandlerChange(
-            handlers[at],
-            _mean_call(calls[0, at], cpu_ns[0, at], queries[0, at]),
-            _mean_call(calls[1, at], cpu_ns[1, at], queries[1, at]),
-            int(cpu_signs[at]),
-            int(query_signs[at]),
-            float(max(cpu_points[at] * abs(cpu_signs[at]), query_points[at] * abs(query_signs[at]), key=abs)),
+def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
+    """Compare the handlers that have enough calls on both sides, and list the others."""
+    is_replayed = replayed(left, right)
+    is_enough = [one.has_steps | (one.calls >= LEAST_CALLS) for one in (left, right)]
+    is_compared = is_replayed | (is_enough[0] & is_enough[1])
+    # Version 0.8 of the profiler sends no method, names routes differently, and measures only a part of a request.
+    with_methods = {any(one.method for one in compress(handlers, side.calls)) for side in (left, right)}
+    is_foreign = np.array([len(with_methods) > 1 and one.label == LABEL_ROUTE for one in handlers], np.bool_)
+    is_compared &= ~is_foreign
+    warm = left.without_warm_up(), right.without_warm_up()
+    new = list(_new_handlers(handlers, *warm, is_enough[1] & ~is_foreign))
+    skipped = tuple(
+        UncomparedHandler(
+            handlers[at], _OTHER_PROFILER if is_foreign[at] else _too_few(left.calls[at], right.calls[at])
         )
-        for at in np.flatnonzero(cpu_signs | query_signs).tolist()
-    ]
-    is_rest = (cpu_signs == 0) & (cpu_ns > 0).all(axis=0)
-    if 2 * cpu_ns[0, is_rest].sum() > cpu_ns[0].sum() and (sign := _common_sign(sides, is_rest)):
-        points = float(cpu_points[is_rest].sum())
-        at_right_mix = [np.sum(one / calls * calls[1], axis=1, where=is_rest) for one in (cpu_ns, queries)]
-        means = [_mean_call(calls[1, is_rest].sum(), *totals) for totals in zip(*at_right_mix, strict=True)]
-        handler = handlers[0] if len(handlers) == 1 else WHOLE_SERVICE
-        if len(handlers) == 1 and found:
-            points, query_sign = max(points, found[0].points, key=abs), found.pop().query_sign
-        else:
-            query_sign = 0
-        before = MeanCall(round(calls[0, is_rest].sum()), means[0].cpu_ns, means[0].queries)
-        found.append(HandlerChange(handler, before, means[1], sign, query_sign, points))
-    return tuple(sorted(found, key=lambda one: -abs(one.points)))
-
-
-def _mean_call(calls: float, cpu_ns: float, queries: float) -> MeanCall:
-    return MeanCall(round(calls), float(cpu_ns / calls), float(queries / calls))
-
-
-def _points(totals: F64, calls: F64, wholes: F64) -> F64:
-    """Return each handler's change in cost per call, in percentage points of the total cost.
-
-    The change is weighted by the handler's traffic. Each side of the comparison gives its own weight, and the larger of
-    the two is used.
-    """
-    before, after = totals / calls
-    weights = calls / np.where(wholes > 0, wholes, np.inf)[:, None]
-    points: F64 = 100 * (after - before) * weights.max(axis=0)
-    return points
-
-
-def _cpu_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
-    """Test whether each handler's CPU time per call changed relative to the other handlers."""
-    usual = cpu_ns.sum(axis=0) / calls.sum(axis=0)
-
-    def relative(totals: CallTotals) -> Ratios:
-        expected = totals.calls * usual
-        others, others_expected = (one.sum(axis=1, keepdims=True) - one for one in (totals.cpu_ns, expected))
-        has_reference = (others > 0) & (others_expected > 0)
-        speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
-        return Ratios(totals.cpu_ns * has_reference, expected * speed)
-
-    # A single step may have too few calls of the other handlers to show the machine's speed.
-    left, right = (Observed(relative(side.steps.merged(_INTERVALS)), relative(side.instances)) for side in sides)
-    signs = significant_signs(left, right, _INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
-    # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
-    # shows which handler really changed.
-    before, after = np.maximum(cpu_ns / calls, 1.0)
-    changes = np.log(after / before)
-    shared = _shared_change(changes, cpu_ns[0])
-    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
-    least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
-    significant: I64 = signs * (signs * changes >= least)
-    return significant
-
-
-def _shared_change(changes: F64, cpu_ns: F64) -> float:
-    """Return the change that most handlers have in common, as a weighted median.
-
-    If the handlers' changes disagree, the value nearest to 0 is preferred.
-    """
-    votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
-    return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))
-
-
-def _query_signs(sides: Sequence[CallSide], per_call: F64) -> I64:
-    """Test each handler's queries per call. Unlike CPU time, the number of queries does not depend on the machine."""
-    left, right = (
-        Observed(*(Ratios(one.queries, one.calls) for one in (side.steps, side.instances))) for side in sides
+        for at in np.flatnonzero(~is_compared & (right.calls + left.calls * ~is_foreign > 0)).tolist()
+        if handlers[at] not in {one.handler for one in new}
     )
-    least = np.maximum(LEAST_QUERIES, (LEAST_QUERY_FACTOR - 1) * per_call.min(axis=0))
-    return significant_signs(left, right, _INTERVALS, least * (1 - 1e-9), 0.0)
+    if not is_compared.any() and not new:
+        return Proposal(CallComparison(None, skipped, "No route or task has enough calls on both sides."))
+    if not is_compared.any():
+        return Proposal(CallComparison(tuple(new), skipped))
+    handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
+    changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change), *new)
+    limits = {
+        _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
+        _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
+    }
+    comparison = CallComparison(changes, skipped, limits=tuple(compress(limits, limits.values())))
+    return Proposal(comparison, dict(zip(handlers, host_factors(left, right).tolist(), strict=True)))
 
 
-def _common_sign(sides: Sequence[CallSide], handlers: NDArray[np.bool_]) -> int:
-    """Test whether the combined CPU time per call of ``handlers`` changed, corrected for the mix of calls."""
-    steps, instances = ([one.of(handlers) for one in both] for both in zip(*(side[:2] for side in sides), strict=True))
-    usual = steps[0].cpu_ns.sum(axis=0) / steps[0].calls.sum(axis=0)
-
-    def index(totals: CallTotals) -> Ratios:
-        return Ratios(totals.cpu_ns.sum(axis=1, keepdims=True), totals.calls @ usual[:, None])
-
-    left, right = map(index, steps)
-    change = math.log(right.overall[0] / left.overall[0])
-    # The load of a machine drifts, so more intervals do not average it out. More instances do.
-    over_time = np.mean([_log_variance(one.merged(_COMMON_INTERVALS)) for one in (left, right)])
-    over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)
-    least = max(math.log1p(LEAST_COMMON_CHANGE), _COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
-    return int(np.sign(change)) if abs(change) >= least and lasts(left, right)[0] else 0
+def _too_few(before: float, after: float) -> str:
+    return "too few calls" if before and after else "no calls in the baseline" if after else "no longer called"
 
 
-def _log_variance(index: Ratios) -> float:
-    """Return the variance of the logarithm of a single ratio. Observations are weighted by their denominators."""
-    ratios = index.each[:, 0]
-    is_known = ratios > 0
-    if is_known.sum() < 2:
-        return 0.0
-    return float(np.cov(np.log(ratios[is_known]), aweights=index.denominators[is_known, 0]))
+def _changes(
+    handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask, smallest_change: float
+) -> Iterator[HandlerChange]:
+    points = {one: _points(left, right, one) for one in Measure}
+    is_material = np.abs(points[Measure.CPU]) >= 100 * _OF_SMALLEST_CHANGE * smallest_change
+    cpu, common_cpu = cpu_signs(left, right, is_material)
+    durations, sql_ns = duration_signs(left, right), [one.mean(Measure.SQL_TIME) for one in (left, right)]
+    signs = {
+        Measure.FAILURES: failure_signs(left, right, is_replayed),
+        Measure.CPU: cpu | common_cpu if len(handlers) == 1 else cpu,
+        Measure.QUERIES: query_signs(left, right, is_replayed),
+        Measure.DURATION: durations,
+        Measure.SQL_TIME: durations * (durations * (sql_ns[1] - sql_ns[0]) >= least_change_ns(*sql_ns)),
+    }
+    has_routes = any(one.label == LABEL_ROUTE and one.name != NO_ROUTE for one in handlers)
+    for at, handler in enumerate(handlers):
+        measures = [Measure.FAILURES] if has_routes and handler.name == NO_ROUTE else list(Measure)
+        if sizes := {one: float(points[one][at]) for one in measures if signs[one][at]}:
+            yield HandlerChange(handler, _mean_call(left, at), _mean_call(right, at), sizes, {})
+    common = {Measure.CPU: common_cpu, Measure.DURATION: _common_durations(left, right, durations)}
+    together = next((one != 0 for one in common.values() if one.any()), None)
+    if len(handlers) > 1 and together is not None:
+        sizes = {one: float(points[one][together].sum()) for one in common if common[one].any()}
+        before, after = (_mixed_call(one.of(together), right.calls[together]) for one in (left, right))
+        yield HandlerChange(WHOLE_SERVICE, before, after, sizes, {})
+
+
+def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
+    """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros."""
+    before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
+    sign = int(np.sign(after - before)) if abs(after - before) >= LEAST_CHANGE * min(before, after) else 0
+    return np.full_like(signs, sign if (signs == sign).sum() >= max(3, _TOGETHER * len(signs)) else 0)
+
+
+def _new_handlers(
+    handlers: Sequence[Handler], left: CallSide, right: CallSide, is_eligible: Mask
+) -> Iterator[HandlerChange]:
+    """Yield the expensive handlers that have calls only on the right side."""
+
+    def only_on(side: CallSide, other: CallSide) -> list[int]:
+        """Return the handlers that are too frequent on ``side`` to be missing from ``other`` by chance."""
+        wholes = round(side.calls.sum()), round(other.calls.sum())
+        return [
+            at
+            for at in np.flatnonzero((side.calls > 0) & (other.calls == 0)).tolist()
+            if fisher_p_value((round(side.calls[at]), wholes[0]), (0, wholes[1])) <= COUNT_LEVEL
+        ]
+
+    gone = only_on(left, right)
+    for at in filter(is_eligible.__getitem__, only_on(right, left)):
+        sizes = {}
+        for measure, least in _NEW_LEAST.items():
+            before, cost = left.mean(measure), right.mean(measure)[at]
+            points = float(100 * cost * right.calls[at] / (right.total(measure) or 1.0))
+            is_expensive = cost >= max(least, _NEW_FACTOR * np.average(before, weights=left.calls))
+            if is_expensive and points >= _NEW_POINTS and not (before[gone] >= _RENAMED * cost).any():
+                sizes[measure] = points
+        if sizes:
+            yield HandlerChange(handlers[at], MeanCall(0, 0.0, 0.0), _mean_call(right, at), sizes, {})
+
+
+def _mean_call(side: CallSide, at: int) -> MeanCall:
+    is_chosen, histogram = np.arange(len(side.histograms)) == at, side.histograms[at]
+    return replace(
+        _mixed_call(side.of(is_chosen), np.ones(1)), median_ns=histogram.quantile(0.5), p95_ns=histogram.quantile(0.95)
+    )
+
+
+def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
+    """Return the mean call of all handlers, if their calls were in the proportions of ``mix``."""
+    mean = {one: float(np.average(side.mean(one), weights=mix)) for one in Measure}
+    return MeanCall(
+        round(side.calls.sum()),
+        mean[Measure.CPU],
+        mean[Measure.QUERIES],
+        mean[Measure.SQL_TIME],
+        mean[Measure.DURATION] or None,
+        failure_rate=mean[Measure.FAILURES] if side.has_outcomes.all() else None,
+    )
+
+
+def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
+    """Return the size of each handler's change, see :attr:`HandlerChange.sizes`.
+
+    The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.
+    """
+    points: F64 = 100 * (right.mean(measure) - left.mean(measure))
+    if measure is not Measure.FAILURES:
+        points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
+    return points

@@ -5,6 +5,7 @@ Significance is tested both over time and across instances.
 
 from __future__ import annotations
 
+from math import lgamma
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -15,12 +16,18 @@ from ingest.releases.analysis.permutation_test import F64, Ratios, min_p_value, 
 
 #: The significance level. Each quantity is tested in two ways, which share it evenly.
 SIGNIFICANCE_LEVEL: Final = 0.05
+#: The level for tests that treat each call as an observation. It is stricter, because calls are not independent.
+COUNT_LEVEL: Final = 0.01
+#: The number of intervals that each side is divided into to test a measure per call.
+CALL_INTERVALS: Final = 12
 #: The minimum number of non-empty steps per side.
 LEAST_STEPS: Final = 5
 #: A side is divided into this many periods to see whether a difference lasts.
 _PERIODS: Final = 4
 #: A period shows a difference if it has this fraction of it. The rest allows for noise.
 _VISIBLE: Final = 1 / 3
+#: Further terms of Fisher's test are negligible for up to a billion calls.
+_MOST_TERMS: Final = 100_000
 _SEED: Final = 1
 
 
@@ -38,15 +45,54 @@ def significant_signs(left: Observed, right: Observed, intervals: int, least: F6
     number. If there are enough instances, a change must also be significant across instances. For ``least`` and
     ``least_errors``, see :func:`~ingest.releases.analysis.permutation_test.p_values`.
     """
-
-    def tested(before: Ratios, after: Ratios) -> F64:
-        return p_values(before, after, least, least_errors, np.random.default_rng(_SEED))
-
-    is_significant = tested(left.steps.merged(intervals), right.steps.merged(intervals)) <= SIGNIFICANCE_LEVEL / 2
+    if not (np.abs(right.steps.overall - left.steps.overall) >= least).any():
+        return np.zeros(len(least), np.int64)
+    before, after = left.steps.merged(intervals), right.steps.merged(intervals)
+    is_significant = (
+        p_values(before, after, least, least_errors, np.random.default_rng(_SEED)) <= SIGNIFICANCE_LEVEL / 2
+    )
     is_significant &= lasts(left.steps, right.steps)
-    if is_significant.any() and min_p_value(len(left.instances), len(right.instances)) <= SIGNIFICANCE_LEVEL / 2:
-        is_significant &= tested(left.instances, right.instances) <= SIGNIFICANCE_LEVEL
+    if is_significant.any():
+        is_significant &= _across_instances(left.instances, right.instances, least, least_errors)
     return np.where(is_significant, np.sign(right.steps.overall - left.steps.overall), 0).astype(np.int64)
+
+
+def is_consistent(left: Observed, right: Observed, least: F64) -> NDArray[np.bool_]:
+    """Return, for each ratio, whether the difference is more than one incident or one instance.
+
+    It must be visible in at least half of the higher side's periods. A ratio with too few steps to tell passes.
+    """
+    before, after = left.steps.overall, right.steps.overall
+    found = _across_instances(left.instances, right.instances, least, 0.0)
+    for side, own, other in ((left.steps, before, after), (right.steps, after, before)):
+        periods = side.merged(2 * _PERIODS).each
+        is_rare = 2 * (periods - other >= _VISIBLE * (own - other)).sum(axis=0) < (~np.isnan(periods)).sum(axis=0)
+        found &= ~(is_rare & (own > other) & ((side.denominators > 0).sum(axis=0) >= LEAST_STEPS))
+    return found
+
+
+def _across_instances(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float) -> NDArray[np.bool_]:
+    """Test each ratio with instances as observations. With too few instances, every ratio passes."""
+    if min(len(left), len(right)) < 2 or min_p_value(len(left), len(right)) > SIGNIFICANCE_LEVEL / 2:
+        return np.ones(len(least), np.bool_)
+    return p_values(left, right, least, least_errors, np.random.default_rng(_SEED)) <= SIGNIFICANCE_LEVEL
+
+
+def fisher_p_value(left: tuple[int, int], right: tuple[int, int]) -> float:
+    """Return the one-sided p-value of Fisher's exact test. Each side is a number of hits and a number of trials."""
+    if not (left[1] and right[1]):
+        return 1.0
+    (few, few_of), (many, many_of) = sorted(
+        ((min(one), one[1]) for one in (left, right)), key=lambda one: one[0] / one[1]
+    )
+    observed = _log_choose(few_of, few) + _log_choose(many_of, many) - _log_choose(few_of + many_of, few + many)
+    moved = np.arange(min(few, many_of - many, _MOST_TERMS), dtype=np.float64)
+    ratios = (few - moved) * (many_of - many - moved) / ((few_of - few + moved + 1) * (many + moved + 1))
+    return float(np.exp(observed) * (1 + np.cumprod(ratios).sum()))
+
+
+def _log_choose(n: int, k: int) -> float:
+    return lgamma(n + 1) - lgamma(k + 1) - lgamma(n - k + 1)
 
 
 def lasts(left: Ratios, right: Ratios) -> NDArray[np.bool_]:

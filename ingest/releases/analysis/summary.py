@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
-from ingest.profiles.calls import LABEL_TASK
+from ingest.profiles.calls import WHOLE_SERVICE
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
+from ingest.releases.analysis.call_changes import Measure
+from ingest.releases.analysis.call_summary import (
+    describe_cost,
+    describe_handler,
+    describe_uncompared,
+    is_template,
+    time_causes,
+)
+from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, FunctionCost
 from ingest.releases.analysis.memory import memory_sentence
-from ingest.releases.analysis.per_call import HandlerChange
+from ingest.text.chat_text import Escape
 from ingest.text.units import counted
-from ingest.time_units import MS_PER_SECOND, NS_PER_MS
 
+#: Maximum number of routes and tasks that a paragraph describes.
+MOST_DESCRIBED: Final = 5
+#: A function that used to cost less than this fraction is mentioned if it runs in every call.
+_MOSTLY_NEW: Final = 0.25
 #: Display names of sample types, as used after "44 % of".
 _RESOURCES: Final = {
     "cpu": "CPU",
@@ -21,47 +33,75 @@ _RESOURCES: Final = {
     "alloc_space": "allocated memory",
     "alloc_objects": "allocations",
     "inuse_space": "memory in use",
+    "inuse_resident_space": "resident memory",
     "inuse_objects": "objects in use",
 }
 
 
-def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "") -> str:
-    """Return a summary that names the largest change in cost per call, and the function that is mainly responsible.
+def sentence(
+    comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "", escape: Escape = str
+) -> str:
+    """Return :func:`summary_lines` as one paragraph, shortened if many routes and tasks changed."""
+    lines = summary_lines(comparison, profile_type, smallest_change, release, escape)
+    if (more := len(comparison.handlers or ()) - MOST_DESCRIBED) > 0:
+        lines[MOST_DESCRIBED : MOST_DESCRIBED + more] = [f"{counted(more, 'other handler')} changed too."]
+    return " ".join(lines)
 
-    If nothing changed, the summary says so. If the right side of the comparison is a release, ``release`` is its name.
+
+def summary_lines(
+    comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "", escape: Escape = str
+) -> list[str]:
+    """Return a line for each route or task that changed, and one for a function that these lines do not explain.
+
+    If nothing changed, the only line says so. If the right side of the comparison is a release, ``release`` is its
+    name. ``escape`` is applied to all names from profiles.
     """
-    resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
-    if comparison.memory is not None:
-        return memory_sentence(comparison.memory)
+    resource = _RESOURCES.get(profile_type.sample_type) or escape(profile_type.sample_type)
+    if (memory := comparison.memory) is not None:
+        process, function = (text and escape(text) for text in (memory.process, memory.function))
+        return [memory_sentence(replace(memory, process=process, function=function))]
     if comparison.verdict is ComparisonVerdict.UNSURE:
-        return "There is too little data to compare."
+        return ["There is too little data to compare."]
     if comparison.verdict is ComparisonVerdict.EQUAL:
         subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
-        return f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."
+        return [f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."]
     if comparison.verdict is ComparisonVerdict.LOAD:
         one = _most_shifted(comparison)
         shares = f"from {_percent(one.left_share)} to {_percent(one.right_share)} of {resource}"
-        return f"The load changed: {one.function} went {shares}, but no part of it changed by itself."
-    causes = [one for one in comparison.findings if one.is_cause]
+        return [f"The load changed: {escape(one.function)} went {shares}, but no part of it changed by itself."]
+    causes = further_causes(comparison)
     if comparison.handlers:
-        parts = [describe_handler(comparison.handlers[0], release)]
-        if more := len(comparison.handlers) - 1:
-            parts.append(f"The cost per call also changed for {counted(more, 'other handler')}.")
-        return " ".join([*parts, *([_describe_causes(causes, resource)] if causes else [])])
+        lines = [describe_handler(one, release, escape) for one in comparison.handlers]
+        return [*lines, _describe_causes(causes, resource, escape)] if causes else lines
     if not causes and comparison.moved:
-        old, new = comparison.moved[0]
-        return f"{new} took the place of {old} and costs as much."
-    return _describe_causes(causes or comparison.findings[:1], resource)
+        old, new = map(escape, comparison.moved[0])
+        return [f"{new} took the place of {old} and costs as much."]
+    return [_describe_causes(causes or comparison.findings[:1], resource, escape)]
 
 
-def caveat(comparison: Comparison) -> str:
-    """Return a note on what the comparison cannot detect without call counts.
+def further_causes(comparison: Comparison) -> list[FunctionChange]:
+    """Return the functions that caused a change, except those that the lines of changed handlers already explain."""
+    traced = [one for one in comparison.handlers or () if one.causes.keys() & {Measure.CPU, Measure.QUERIES}]
+    sites = {cause.site.function for one in traced for cause in one.causes.values()}
 
-    Returns "" if that limitation does not affect the verdict.
-    """
-    if comparison.verdict is not ComparisonVerdict.LOAD:
-        return ""
-    return "Without call counts per route, a handler that got slower as a whole looks the same."
+    def is_explained(cost: FunctionCost | None) -> bool:
+        if cost is None:
+            return bool(traced)
+        if cost.is_everywhere and cost.left_ns < _MOSTLY_NEW * cost.right_ns:
+            return any(one.handler == WHOLE_SERVICE for one in traced)
+        return (cost.site is not None and cost.site.function in sites) or any(
+            one.handler in cost.handlers for one in traced
+        )
+
+    return [one for one in comparison.findings if one.is_cause and not is_explained(one.cost)]
+
+
+def caveat(comparison: Comparison, escape: Escape = str) -> str:
+    """Return what the comparison could not judge, or "" if it judged everything."""
+    notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        notes.insert(0, "Without call counts per route, a handler that got slower as a whole looks the same.")
+    return " ".join(notes)
 
 
 def functions_named(comparison: Comparison) -> list[str]:
@@ -72,29 +112,20 @@ def functions_named(comparison: Comparison) -> list[str]:
         return []
     if comparison.verdict is ComparisonVerdict.LOAD:
         return [_most_shifted(comparison).function]
-    causes = [one for one in comparison.findings if one.is_cause]
+    causes = further_causes(comparison)
+    of_lines = [
+        cause.site.function
+        for one in (comparison.handlers or ())[:MOST_DESCRIBED]
+        for _, cause in time_causes(one)
+        if not is_template(cause.site)
+    ]
     if not causes and comparison.handlers:
-        return []
+        return of_lines
     if not causes and comparison.moved:
         old, new = comparison.moved[0]
         return [new, old]
     first = (causes or list(comparison.findings))[0]
-    return [first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
-
-
-def describe_handler(one: HandlerChange, release: str = "") -> str:
-    """Describe a change in the cost per call of a route or task."""
-    name, since = one.handler.name, f" since {release}" if release else ""
-    per_call = "per run" if one.handler.label == LABEL_TASK else "per request" if name else "per call"
-    name = name or "The service"
-    queries = f"{_number(one.right.queries)} {'query' if _number(one.right.queries) == '1' else 'queries'}"
-    were = f"was {_number(one.left.queries)}" + (f", from {one.query_source}" if one.query_source else "")
-    if not one.cpu_sign:
-        return f"{name} runs {queries} {per_call}{since}, {were}."
-    before, after = one.left.cpu_ns / NS_PER_MS, one.right.cpu_ns / NS_PER_MS
-    scale, unit = (MS_PER_SECOND, "s") if min(before, after) >= MS_PER_SECOND else (1, "ms")
-    cpu = f"{name} takes {_number(after / scale)} {unit} of CPU {per_call}{since}, was {_number(before / scale)}."
-    return f"{cpu} It runs {queries}, {were}." if one.query_sign else cpu
+    return [*of_lines, first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
 
 
 def _most_shifted(comparison: Comparison) -> FunctionChange:
@@ -106,32 +137,30 @@ def _most_shifted(comparison: Comparison) -> FunctionChange:
     return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
 
 
-def _describe_causes(causes: Sequence[FunctionChange], resource: str) -> str:
-    more = f"; {counted(len(causes) - 1, 'more function')} changed" if causes[1:] else ""
-    return f"{_describe(causes[0], resource)}{more}."
+def _describe_causes(causes: Sequence[FunctionChange], resource: str, escape: Escape) -> str:
+    text, more = _describe(causes[0], resource, escape), f"{counted(len(causes) - 1, 'more function')} changed"
+    if causes[0].cost is not None:
+        return f"{text}. {describe_cost(causes[0].cost, escape)}" + (f" {more}." if causes[1:] else "")
+    return f"{text}; {more}." if causes[1:] else f"{text}."
 
 
-def _describe(one: FunctionChange, resource: str) -> str:
+def _describe(one: FunctionChange, resource: str, escape: Escape) -> str:
+    function = escape(one.function)
     if one.within is not None:
         shares = f"from {_percent(one.within.left_share)} to {_percent(one.within.right_share)}"
-        return f"{one.function} {one.change} {shares} of {resource} in {one.within.caller}"
+        return f"{function} {one.change} {shares} of {resource} in {escape(one.within.caller)}"
     before, after = _percent(one.left_share), _percent(one.right_share)
-    called = f", called from {one.callers[0]}" if one.callers else ""
+    called = f", called from {escape(one.callers[0])}" if one.callers else ""
     match one.change:
         case ChangeKind.NEW:
-            return f"{one.function} is new: {after} of {resource}{called}"
+            return f"{function} is new: {after} of {resource}{called}"
         case ChangeKind.GONE:
-            return f"{one.function} is gone: it had {before} of {resource}{called}"
+            return f"{function} is gone: it had {before} of {resource}{called}"
         case _:
-            return f"{one.function} {one.change} from {before} to {after} of {resource}{called}"
+            return f"{function} {one.change} from {before} to {after} of {resource}{called}"
 
 
 def _percent(share: float) -> str:
     """Format a share as a percentage. Values below 10 % get one decimal place, unless that decimal is 0."""
     percent = 100 * share
     return f"{percent:.0f} %" if percent >= 10 or percent == round(percent) else f"{percent:.1f} %"
-
-
-def _number(value: float) -> str:
-    """Format a number with two significant digits, but never round away digits before the decimal point."""
-    return f"{value:.0f}" if value >= 9.95 else f"{value:.2g}"

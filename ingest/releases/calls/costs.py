@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -15,25 +15,23 @@ from ingest.profiles.call_rows import CostVerdict, HandlerCost, PerCall, Release
 from ingest.profiles.calls import CALL_DURATION, QUERIES, WHOLE_SERVICE, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
-from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection, SourceReport
-from ingest.releases.analysis.per_call import HandlerChange
+from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, Measure
+from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
 from ingest.releases.calls.counts import CallCounts, CallSeries, CallSource, CountedCalls
 from ingest.releases.calls.denominator import Denominator, denominator_of
 from ingest.releases.calls.notes import coverage_notes, source_notes, total_of, uncovered_steps
-from ingest.releases.comparer import changes_per_call
+from ingest.releases.calls.steps import PROFILE_MS, step_length_ms, with_profiles
 from ingest.releases.detection import Release, Releases
 from ingest.releases.notification import SMALLEST_CHANGE
+from ingest.releases.queries import QueryLog
 from ingest.text.units import quantity
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+from ingest.time_units import MS_PER_SECOND
 
-T = TypeVar("T")
-
-#: Steps per range, and the shortest step, which is the usual interval between profiles.
-_STEPS, _MIN_STEP_MS = 60, 15 * MS_PER_SECOND
-#: Steps of the timeline that finds the first and last profile.
-_SEARCH_STEPS: Final = 1000
+#: Steps per range.
+_STEPS: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,27 +59,25 @@ class CallCosts:
     def table(self, sel: Selection, release_label: str) -> QueryResult[CallTable]:
         """Return the cost-per-call table. ``sel`` must select the CPU time of one service."""
         assert sel.profile_type is not None
-        results: list[QueryResult[Any]] = []
-        counted = self._counted(sel, (release_label,) if release_label else (), (QUERIES,), results)
-        release = None
+        log = QueryLog()
+        counted = self._counted(sel, (release_label,) if release_label else (), COMPARED_TYPES, log)
+        table = call_table(counted, sel.profile_type)
         if release_label and counted.series:
+            sel = replace(sel, start_ms=counted.start_ms, end_ms=counted.end_ms)
             of_process = tuple(one for one in sel.matchers if one.name in (*counted.process_labels, release_label))
-            within = replace(sel, matchers=of_process, start_ms=counted.start_ms, end_ms=counted.end_ms)
-            results.append(self._releases.of(within, release_label))
-            release = results[-1].value[-1] if results[-1].value else None
-        return _combined(call_table(counted, sel.profile_type, release_label, release), results)
+            if releases := log.value(self._releases.of(replace(sel, matchers=of_process), release_label)):
+                table = self._with_release(table, sel, _with_zero_queries(counted), release_label, releases[-1], log)
+        return log.result(table)
 
     def denominator(self, sel: Selection) -> QueryResult[Denominator]:
         """Return the number of calls to divide a selection's values by."""
         if sel.is_gauge:
             note = "This profile type measures an amount in use, so it cannot be divided by calls."
             return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
-        results: list[QueryResult[Any]] = []
-        return _combined(denominator_of(self._counted(sel, (), (), results), sel), results)
+        log = QueryLog()
+        return log.result(denominator_of(self._counted(sel, (), (), log), sel))
 
-    def _counted(
-        self, sel: Selection, by: Sequence[str], also: Sequence[ProfileType], results: list[QueryResult[Any]]
-    ) -> CountedCalls:
+    def _counted(self, sel: Selection, by: Sequence[str], also: Sequence[ProfileType], log: QueryLog) -> CountedCalls:
         """Read the call counts of a selection.
 
         For CPU time, only the part of the range that has profiles is read, so that the steps are as short as possible.
@@ -89,47 +85,41 @@ class CallCosts:
         """
         start_ms, end_ms = self._querier.bounds(sel)
         sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
-        of_service = tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME)
-        while sel.profile_type is not None and sel.profile_type.is_cpu_time:
-            length_ms = sel.end_ms - sel.start_ms
-            start_ms, end_ms = self._extent(replace(sel, matchers=of_service), results)
-            sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
-            if length_ms <= _SEARCH_STEPS * MS_PER_SECOND or 4 * (end_ms - start_ms) > length_ms:
-                break
-        step_ms = max(_MIN_STEP_MS, -(-(end_ms - start_ms + 1) // _STEPS))
-        results.append(self._counts.of(sel, step_ms, by, also))
-        counted: CountedCalls = results[-1].value
-        return counted
+        if sel.profile_type is not None and sel.profile_type.is_cpu_time:
+            of_service = replace(sel, matchers=tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME))
+            sel = replace(log.value(with_profiles(self._querier, of_service)), matchers=sel.matchers)
+        return log.value(self._counts.of(sel, step_length_ms(sel, _STEPS, PROFILE_MS), by, also))
 
-    def _extent(self, sel: Selection, results: list[QueryResult[Any]]) -> tuple[int, int]:
-        """Return the time range from the start of the first profile to the end of the last.
-
-        If there are no profiles, return the selection's whole range.
-        """
-        step_ms = max(1, (sel.end_ms - sel.start_ms) // _SEARCH_STEPS)
-        # A point covers the step that ends at it.
-        points = Selection(sel.tenants, sel.matchers, sel.profile_type, sel.start_ms + step_ms - 1, sel.end_ms)
-        results.append(self._querier.select_series(points, step_ms, (), None, False))
-        times = results[-1].value[0].timestamps_ms if results[-1].value else []
-        if not times:
-            return sel.start_ms, sel.end_ms
-        # The last profile lasts about as long as the mean interval between profiles.
-        last_ms = min(MS_PER_MINUTE, (times[-1] - times[0]) // (len(times) - 1)) if len(times) > 1 else _MIN_STEP_MS
-        return times[0] - step_ms + 1, min(sel.end_ms, times[-1] + max(0, last_ms - step_ms))
+    def _with_release(
+        self, table: CallTable, sel: Selection, counted: CountedCalls, label: str, release: Release, log: QueryLog
+    ) -> CallTable:
+        """Add each handler's costs before and after ``release``, with the verdict."""
+        assert sel.profile_type is not None
+        sides, selections = [], []
+        for value in (release.before, release.value):
+            series = tuple(one for one in counted.series if label_value(one.process, label) == value)
+            filled = np.flatnonzero(sum(one.calls for one in series))
+            if not len(filled):
+                return replace(table, release=release)
+            start_ms, end_ms = int(counted.edges_ms[filled[0]]), int(counted.edges_ms[filled[-1] + 1]) - 1
+            matchers = (*sel.matchers, Matcher(label, "=", value))
+            sides.append(replace(counted, series=series))
+            selections.append(replace(sel, matchers=matchers, start_ms=start_ms, end_ms=end_ms))
+        comparer = CallComparer(self._querier, self._counts, log, selections, sides)
+        changes, notes = _changes(sides, sel.profile_type, comparer.compare(SMALLEST_CHANGE, finds_causes=False))
+        rows = tuple(replace(one, change=changes.get(one.handler)) for one in table.rows)
+        return replace(table, rows=rows, release=release, notes=(*table.notes, *notes))
 
 
-def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, release: Release | None) -> CallTable:
+def call_table(counted: CountedCalls, cpu: ProfileType) -> CallTable:
     """Build the cost-per-call table by summing the series of each handler (route or task)."""
-    table = CallTable(counted.source, counted.start_ms, counted.end_ms, release=release)
+    table = CallTable(counted.source, counted.start_ms, counted.end_ms)
     if counted.source is CallSource.NONE:
         return replace(table, notes=(counted.problem,))
     counted = _with_zero_queries(counted)
     by_handler = _by_handler(counted.series)
-    lengths_ms = np.diff(
-        np.minimum(np.arange(counted.steps + 1) * counted.step_ms, counted.end_ms + 1 - counted.start_ms)
-    )
+    lengths_ms = np.diff(counted.edges_ms)
     is_whole = ~uncovered_steps(counted.series, cpu, counted.steps)
-    changes, change_notes = ({}, ()) if release is None else _changes(counted, cpu, release_label, release)
     rows = []
     for handler, series in by_handler.items():
         if handler is None:
@@ -144,7 +134,7 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
                 per_second,
                 _per_call(series, cpu),
                 total_of(series, cpu),
-                changes.get(handler),
+                None,
                 handler.method,
                 handler.variant,
             )
@@ -154,7 +144,7 @@ def call_table(counted: CountedCalls, cpu: ProfileType, release_label: str, rele
         rows=tuple(sorted(rows, key=lambda row: (-row.cpu_ns, -row.per_call.calls, row.label, row.name))),
         cpu_ns=total_of(counted.series, cpu),
         outside_ns=total_of(by_handler.get(None, ()), cpu),
-        notes=(*source_notes(counted), *coverage_notes(counted, cpu), *change_notes),
+        notes=(*source_notes(counted), *coverage_notes(counted, cpu)),
     )
 
 
@@ -185,27 +175,25 @@ def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
 
 
 def _changes(
-    counted: CountedCalls, cpu: ProfileType, label: str, release: Release
+    sides: Sequence[CountedCalls], cpu: ProfileType, compared: CallComparison
 ) -> tuple[dict[Handler, ReleaseCosts], tuple[str, ...]]:
-    """Return each handler's cost per call before and after ``release``, and any notes for the user.
+    """Return each handler's cost per call on both sides, and any notes for the user.
 
     Only handlers that were called in both releases are included. A note is added if the handlers without a significant
     change of their own changed significantly as a group.
     """
-    left, right = (
-        replace(counted, series=tuple(one for one in counted.series if label_value(one.process, label) == value))
-        for value in (release.before, release.value)
-    )
-    significant = {one.handler: one for one in changes_per_call(left, right, cpu, SMALLEST_CHANGE) or ()}
+    left, right = sides
+    significant = {one.handler: one for one in compared.changes or ()}
+    skipped = {one.handler for one in compared.not_compared}
     earlier, found = _by_handler(left.series), {}
     for handler, series in _by_handler(right.series).items():
         before, after = _per_call(earlier.get(handler, ()), cpu), _per_call(series, cpu)
         if handler is not None and before.calls and after.calls:
             change = significant.pop(handler, None)
-            is_rough = before.is_rough and after.is_rough and not (change and change.query_sign)
+            is_rough = change is None and (handler in skipped or (before.is_rough and after.is_rough))
             found[handler] = ReleaseCosts(before, after, CostVerdict.TOO_FEW_SAMPLES if is_rough else _verdict(change))
     common = significant.get(WHOLE_SERVICE)
-    if common is None:
+    if common is None or Measure.CPU not in common.sizes:
         return found, ()
     means = (quantity(round(one.cpu_ns), cpu.sample_unit) for one in (common.left, common.right))
     note = (
@@ -217,7 +205,7 @@ def _changes(
 def _verdict(change: HandlerChange | None) -> CostVerdict:
     if change is None:
         return CostVerdict.NOT_SIGNIFICANT
-    return CostVerdict.SLOWER if max(change.cpu_sign, change.query_sign) > 0 else CostVerdict.FASTER
+    return CostVerdict.SLOWER if change.is_worse else CostVerdict.FASTER
 
 
 def _by_handler(series: Iterable[CallSeries]) -> dict[Handler | None, list[CallSeries]]:
@@ -225,7 +213,3 @@ def _by_handler(series: Iterable[CallSeries]) -> dict[Handler | None, list[CallS
     for one in series:
         found.setdefault(one.handler, []).append(one)
     return found
-
-
-def _combined(value: T, results: Sequence[QueryResult[Any]]) -> QueryResult[T]:
-    return QueryResult(value, together([one.sources for one in results]), max(one.profiles for one in results))

@@ -11,7 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any, Final, TypeVar
+from itertools import chain
+from typing import Final
 
 import numpy as np
 
@@ -19,6 +20,7 @@ from ingest.profiles.calls import (
     CALL_DURATION,
     CALL_LABELS,
     CALLS,
+    NAMING_LABELS,
     WHOLE_SERVICE,
     Handler,
     handler_of,
@@ -29,18 +31,18 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.columns import I64, Labels
 from ingest.promql.evaluate import Range
 from ingest.promql.series import F64
+from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
-from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
-from ingest.reading.messages import i64_column
 from ingest.releases.calls.coverage import HandlerSteps, Mask, covered_by_metric, covered_by_profile
+from ingest.releases.calls.irregular import irregular_processes, selecting
 from ingest.releases.calls.metric import MIN_STEP_MS, CallMetric, CounterSource
+from ingest.releases.calls.steps import aligned_totals, origin_ms
+from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_SECOND, NS_PER_MS
-
-T = TypeVar("T")
 
 #: Limit for label groups times steps, per profile type: 40 MB.
 _MAX_CELLS: Final = 5_000_000
@@ -66,7 +68,7 @@ class CallSeries:
     Each array has one entry per time step.
     """
 
-    process: Labels  #: includes the ``by`` labels of the query
+    process: Labels  #: has only the service and the ``by`` labels for the sum of the processes without gaps
     handler: Handler | None  #: None for the cost outside any call
     calls: F64
     values: Mapping[ProfileType, F64]  #: has a type only if the process sends that type
@@ -77,7 +79,7 @@ class CallSeries:
 class CountedCalls:
     """The call counts and costs of a selection, per time step.
 
-    Step ``i`` starts at ``start_ms + i * step_ms``. The last step may be shorter than the others.
+    The first and the last step may be shorter than the others.
     """
 
     source: CallSource
@@ -87,11 +89,18 @@ class CountedCalls:
     series: tuple[CallSeries, ...] = ()  #: empty if the source is NONE
     process_labels: tuple[str, ...] = ()  #: the labels by which counts and profiles were matched
     problem: str = ""  #: why the source is NONE
+    instances: int = 0  #: the number of instances that sent ``calls`` profiles or samples of handlers
 
     @property
     def steps(self) -> int:
         """The number of steps."""
-        return (self.end_ms - self.start_ms) // self.step_ms + 1
+        return (self.end_ms - origin_ms(self.start_ms, self.end_ms, self.step_ms)) // self.step_ms + 1
+
+    @property
+    def edges_ms(self) -> I64:
+        """The start of each step, followed by the exclusive end of the last."""
+        edges = origin_ms(self.start_ms, self.end_ms, self.step_ms) + np.arange(self.steps + 1) * self.step_ms
+        return np.clip(edges, self.start_ms, self.end_ms + 1)
 
 
 class CallCounts:
@@ -123,7 +132,9 @@ class CallCounts:
         empty = CountedCalls(CallSource.NONE, start_ms, end_ms, min(step_ms, end_ms - start_ms + 1))
         reader = _Reader(self._querier, replace(sel, start_ms=start_ms, end_ms=end_ms), empty)
         found = self._from_profiles(reader, by, also) or self._from_metric(reader, by, also)
-        return reader.result(found or replace(empty, problem="No calls were counted for this selector in this range."))
+        return reader.log.result(
+            found or replace(empty, problem="No calls were counted for this selector in this range.")
+        )
 
     def _from_profiles(self, reader: _Reader, by: Sequence[str], also: Sequence[ProfileType]) -> CountedCalls | None:
         sel = reader.sel
@@ -137,16 +148,26 @@ class CallCounts:
         if lacking:
             return replace(reader.empty, problem=_lacks(lacking))
         process_labels = sorted({*counted_names, *by} - CALL_LABELS)
-        group_by = (*process_labels, *sorted(CALL_LABELS))
-        calls = reader.lines(CALLS, matchers, group_by)
-        if not calls:
+        processes = reader.processes(matchers, process_labels, counted_names & NAMING_LABELS)
+        types = [one for one in dict.fromkeys((sel.profile_type, CALL_DURATION, *also)) if one is not None]
+        parts = _parts(processes, process_labels, sorted({LABEL_SERVICE_NAME, *by} - CALL_LABELS))
+
+        def lines(kind: ProfileType) -> list[_Line]:
+            each = (reader.lines(kind, (*matchers, *own), (*names, *sorted(CALL_LABELS))) for own, names in parts)
+            return list(chain.from_iterable(each))
+
+        if not (calls := lines(CALLS)):
             return None
-        types = dict.fromkeys((sel.profile_type, CALL_DURATION, *also))
-        costs = {one: reader.lines(one, matchers, group_by) for one in types if one is not None}
         counted = {handler_of(labels) for labels, _ in calls}
         pairing = _Pairing(process_labels, (), local, lambda labels: handler_of(labels, counted))
-        series = pairing.series(calls, costs, lambda process: process.covered_by_profile(reader.empty.step_ms))
-        return replace(reader.empty, source=CallSource.PROFILE, series=series, process_labels=tuple(process_labels))
+        costs = {one: lines(one) for one in types}
+        return replace(
+            reader.empty,
+            source=CallSource.PROFILE,
+            series=pairing.series(calls, costs, lambda process: process.covered_by_profile(reader.empty.step_ms)),
+            process_labels=tuple(process_labels),
+            instances=len({_only(dict(one), INSTANCE_LABELS) for one in processes}),
+        )
 
     def _from_metric(self, reader: _Reader, by: Sequence[str], also: Sequence[ProfileType]) -> CountedCalls | None:
         sel = reader.sel
@@ -173,7 +194,7 @@ class CallCounts:
         group_by = (*process_labels, *others, *handler_labels)
         types = dict.fromkeys((sel.profile_type, *also))
         costs = {one: reader.lines(one, matchers, group_by) for one in types if one is not None}
-        first_ms = empty.start_ms + empty.step_ms - 1
+        first_ms = int(empty.edges_ms[1]) - 1
         steps = Range(first_ms, first_ms + (empty.steps - 1) * empty.step_ms, empty.step_ms)
         calls: list[_Line] = list(metric.counts(steps))
         counted = {handler_of(labels) for labels, _ in calls}
@@ -183,9 +204,23 @@ class CallCounts:
             local,
             (lambda labels: handler_of(labels, counted)) if any(counted) else lambda _: WHOLE_SERVICE,
         )
-        is_delivered = steps.steps <= empty.end_ms - _DELIVERY_MS
+        is_delivered = (steps.steps <= empty.end_ms - _DELIVERY_MS) & (np.diff(empty.edges_ms) == empty.step_ms)
         series = pairing.series(calls, costs, lambda process: process.covered_by_metric() & is_delivered)
         return replace(empty, source=CallSource.METRIC, series=series, process_labels=tuple(process_labels))
+
+
+def _parts(
+    is_irregular: Mapping[Labels, bool], process_labels: Sequence[str], summed_labels: Sequence[str]
+) -> list[tuple[tuple[Matcher, ...], Sequence[str]]]:
+    """Return the matchers and the group labels of the queries that together read all processes once."""
+    irregular = {one for one in is_irregular if is_irregular[one]}
+    if not irregular:
+        return [((), summed_labels)]
+    matcher = selecting(irregular, is_irregular.keys() - irregular, process_labels)
+    # A process without the label could not be told from the sum of the others.
+    if matcher is None or matcher.matches(""):
+        return [((), process_labels)]
+    return [((matcher,), process_labels), ((Matcher(matcher.name, "!~", matcher.value),), summed_labels)]
 
 
 def names_one_service(matchers: Iterable[Matcher]) -> bool:
@@ -214,42 +249,39 @@ class _Reader:
         self._querier = querier
         self.sel = sel
         self.empty = empty
-        self._results: list[QueryResult[Any]] = []
+        self.log = QueryLog()
 
     def label_names(self, profile_type: ProfileType | None, matchers: Iterable[Matcher]) -> set[str]:
         """Return the public label names of the matching series."""
-        names = self._noted(self._querier.label_names(self._selection(profile_type, matchers)))
+        names = self.log.value(self._querier.label_names(self._selection(profile_type, matchers)))
         return {name for name in names if not name.startswith("__")}
 
     def lines(self, profile_type: ProfileType, matchers: Iterable[Matcher], group_by: tuple[str, ...]) -> list[_Line]:
         """Return the total of each label group in each step."""
-        empty = self.empty
-        # A point covers the step that ends at it.
-        sel = replace(self._selection(profile_type, matchers), start_ms=empty.start_ms + empty.step_ms - 1)
-        replies = self._noted(self._querier.profile_counts(sel, empty.step_ms, group_by))
-        groups = {tuple(map(tuple, one.labels)) for one in replies}
+        empty, sel = self.empty, self._selection(profile_type, matchers)
+        totals = self.log.value(aligned_totals(self._querier, sel, empty.step_ms, group_by))
+        groups = totals.groups
         if len(groups) * empty.steps > _MAX_CELLS:
             message = (
                 f"The selector matches {len(groups)} combinations of route and process, which is too many. "
                 "Narrow the selector or the time range."
             )
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
-        totals: dict[Labels, F64] = defaultdict(lambda: np.zeros(empty.steps))
-        for one in replies:
-            totals[tuple((name, value) for name, value in one.labels)][i64_column(one.step)] += i64_column(one.total)
-        return [(dict(labels), line) for labels, line in totals.items()]
+        table = np.zeros((len(groups), empty.steps))
+        table[totals.group, totals.step] = totals.total
+        return [(dict(groups[at]), table[at]) for at in np.unique(totals.group).tolist()]
 
-    def result(self, value: CountedCalls) -> QueryResult[CountedCalls]:
-        """Wrap ``value`` in a query result, with the combined source report and profile count of all queries so far."""
-        sources = together([one.sources for one in self._results])
-        return QueryResult(value, sources, sum(one.profiles for one in self._results))
+    def processes(
+        self, matchers: Iterable[Matcher], process_labels: Sequence[str], handler_labels: Collection[str]
+    ) -> dict[Labels, bool]:
+        """See :func:`irregular_processes`."""
+        sel = self._selection(self.sel.profile_type, matchers)
+        return self.log.value(
+            irregular_processes(self._querier, sel, self.empty.step_ms, process_labels, handler_labels)
+        )
 
     def _selection(self, profile_type: ProfileType | None, matchers: Iterable[Matcher]) -> Selection:
         return Selection(self.sel.tenants, tuple(matchers), profile_type, self.sel.start_ms, self.sel.end_ms)
-
-    def _noted(self, result: QueryResult[T]) -> T:
-        self._results.append(result)
-        return result.value
 
 
 @dataclass(frozen=True, slots=True)

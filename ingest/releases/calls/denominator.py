@@ -59,8 +59,7 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
     matchers = [one for one in found if isinstance(one, Matcher)]
     if len(matchers) < len(found):
         return Denominator(None, sel, ("The selection has too many routes or tasks. Select one.",))
-    start_ms = counted.start_ms + first * counted.step_ms
-    end_ms = min(counted.end_ms, counted.start_ms + end * counted.step_ms - 1)
+    start_ms, end_ms = int(counted.edges_ms[first]), int(counted.edges_ms[end]) - 1
     left_out = []
     if end - first < counted.steps:
         when = " to ".join(shown_ns(one * NS_PER_MS) for one in (start_ms, end_ms))
@@ -84,10 +83,10 @@ def _handler_matchers(
     ``label`` is the label that names these handlers.
     """
     if len(called) == 1:
-        yield from next(iter(called)).matchers
+        yield from next(iter(called)).exact_matchers
     elif label == LABEL_TASK:
         yield _listing(label, "=~", (one.name for one in called))  # asyncio tasks have this label too
-    elif uncalled := [one.name for one in every if one.label == label and one not in called]:
+    elif uncalled := {one.name for one in every if one.label == label} - {one.name for one in called}:
         yield _listing(label, "!~", ("", *uncalled))
     else:
         yield Matcher(label, "!=", "")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from ingest.profiles.calls import (
     BUCKET_CALLS,
@@ -20,16 +20,15 @@ from ingest.profiles.calls import (
     Handler,
     handler_of,
 )
-from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
+from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
+from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
 from ingest.releases.queries import QueryLog
-
-K = TypeVar("K")
 
 #: The labels to group by in order to tell handlers apart.
 HANDLER_LABELS: Final = tuple(sorted(CALL_LABELS))
@@ -99,7 +98,8 @@ def read_call_stats(
     for summed, totals in zip(sums, columns, strict=True):
         keys = [key_of(labels) for labels in totals.groups]
         for group, step, total in zip(totals.group.tolist(), totals.step.tolist(), totals.total.tolist(), strict=True):
-            summed[StatsKey(*keys[group], step)] += total
+            values, handler = keys[group]
+            summed[StatsKey(values, handler, step)] += total
     histograms = histograms_of(read(BUCKET_CALLS, by_leaf=True), read(BUCKET_DURATION, by_leaf=True), key_of)
     found = {}
     for key in dict.fromkeys(key for summed in sums for key in summed):
@@ -107,18 +107,3 @@ def read_call_stats(
         histogram = histograms.get(((key.values, key.handler), key.step), DurationHistogram())
         found[key] = CallStats(calls, duration_ns, cpu_ns, queries, sql_ns, failures, histogram)
     return log.result(found)
-
-
-def histograms_of(calls: Totals, sums: Totals, key_of: Callable[[Labels], K]) -> dict[tuple[K, int], DurationHistogram]:
-    """Return the histogram of each key and step, given the totals by leaf of both sample types of the buckets."""
-    cells: dict[tuple[K, int], dict[int, list[int]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
-    for column, totals in enumerate((calls, sums)):
-        keys, bounds = [key_of(labels) for labels in totals.groups], [bucket_bound_ns(leaf) for leaf in totals.leaves]
-        rows = (one.tolist() for one in (totals.group, totals.step, totals.leaf, totals.total))
-        for group, step, leaf, total in zip(*rows, strict=True):
-            if (bound := bounds[leaf]) is not None:
-                cells[keys[group], step][bound][column] += total
-    return {
-        key: DurationHistogram({bound: DurationBucket(*one) for bound, one in buckets.items() if one[0]})
-        for key, buckets in cells.items()
-    }

@@ -66,13 +66,15 @@ class Tenant:
     def findings(self, minutes_ago: int = 0) -> list[Finding]:
         """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""
         querier = self.querier()
-        history = cast("History", _HourlySums(querier))
-        watch = AttentionWatch(querier, querier, history, Releases(querier, history), lambda *_: None)
-        return watch.analyse(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS).findings
+        history = cast("History", HourlySums(querier))
+        watch = AttentionWatch(querier, querier, history, Releases(querier, history), lambda *_: None, lambda: 0.0, 0)
+        state = watch.analyse(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS)
+        assert not state.failed
+        return state.findings
 
 
 @dataclass(frozen=True)
-class _HourlySums:
+class HourlySums:
     """Computes from the profiles what :class:`History` reads from roll-ups."""
 
     querier: Querier

@@ -30,6 +30,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.truncation import truncate_nodes
+from ingest.querier.totals import Totals
 from ingest.querier.types import (
     DataStats,
     Extent,
@@ -347,6 +348,21 @@ class MemoryQuerier:
             points[timestamp] = points.get(timestamp, 0.0) + sum(row.stacks.values())
         made = [TimeSeries(labels, sorted(p), [p[t] for t in sorted(p)]) for labels, p in sorted(lines.items())]
         return self._result(tuple(made[:limit]), count)
+
+    def totals(
+        self, sel: Selection, step_ms: int, group_by: Sequence[str], by_leaf: bool = False
+    ) -> QueryResult[Totals]:
+        rows, zero = list(self._rows("totals", sel)), np.zeros(1, np.int64)
+        cells = (
+            Totals(
+                [tuple(pair for pair in row.labels if pair[0] in group_by)],
+                [stack[-1] if by_leaf else ""],
+                *(zero, zero + (row.time_ms - sel.start_ms) // step_ms, zero, zero + value),
+            )
+            for row in rows
+            for stack, value in row.stacks.items()
+        )
+        return self._result(Totals.together(cells), len(rows))
 
     def heatmap(
         self,

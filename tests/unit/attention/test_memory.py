@@ -61,7 +61,8 @@ def test_a_short_lookback_limit_leaves_the_recent_profiles_to_check() -> None:
     add(tenant, range(300, 0, -1), lambda ago: 8 * max(56 - ago, 0))
     tenant.querier()
     querier = tenant.sources.querier(Limits(max_query_lookback_ns=2 * NS_PER_HOUR))
-    [found] = MemoryCheck(querier, TENANT, (), NOW_MS).findings(HEAP)
+    found = MemoryCheck(querier, TENANT, (), NOW_MS, "shop").finding(HEAP)
+    assert found is not None
     assert found.text.startswith("Memory of shop only grows")
 
 

@@ -54,6 +54,18 @@ def test_fail_if_threshold_determines_the_exit_code(sent_parameters: dict[str, s
     assert ended.exit_code == code, ended.output
 
 
+def test_the_method_can_come_from_the_environment(sent_parameters: dict[str, str]) -> None:
+    CliRunner().invoke(cli, ["compare", "--base", 'v="1"', "--head", 'v="2"'], env={"PHLARE_COMPARE_METHOD": "shares"})
+    assert sent_parameters["method"] == "shares"
+
+
+def test_a_change_that_may_be_load_says_so_first_and_gets_no_tick() -> None:
+    result, limit = comparison(finding("cart", 20), verdict="load"), Limit("+", 1)
+    assert as_text(result, limit).startswith("Cannot tell a change of load from a regression.")
+    assert as_markdown(result, limit).startswith("❔ Cannot tell")
+    assert 'skipped="1"' in as_junit(result, limit)
+
+
 def test_base_and_head_accept_a_selector_or_a_timestamp(sent_parameters: dict[str, str]) -> None:
     words = ["compare", "--service", "web", "--from", "now-10m", "--base", "1700000000", "--head", '{version="2"}']
     assert CliRunner().invoke(cli, words).exit_code == 1

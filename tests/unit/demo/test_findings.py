@@ -10,7 +10,7 @@ import pytest
 from ingest.attention.releases import judge_releases
 from ingest.attention.stalls import StallCheck
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
-from ingest.profiles.calls import CPU_TIME, QUERIES
+from ingest.profiles.calls import CPU_TIME
 from ingest.profiles.limits import Limits
 from ingest.releases.calls.counts import CallCounts
 from ingest.releases.comparer import PerCallComparer
@@ -32,7 +32,8 @@ def test_the_route_its_queries_and_the_blocking_call_are_named(minute: int) -> N
     comparer = PerCallComparer(querier, CallCounts(querier, lambda _: LoadedSeries(), lambda _: Limits()))
     releases = Releases(querier, None)  # type: ignore[arg-type]
 
-    [release] = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {}).values()
+    known = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {})
+    [release] = (one for one in known.values() if not one.is_waiting)
     assert release.finding is not None
     assert not release.is_withdrawn
     found = re.match(
@@ -43,7 +44,7 @@ def test_the_route_its_queries_and_the_blocking_call_are_named(minute: int) -> N
     assert found is not None, release.finding.text
     assert LAZY_LOADS[found[1]] == found[2]
     link = parse_qs(urlsplit(release.finding.path).query)
-    assert (link["type"], link["per"]) == ([QUERIES.id], ["call"])
+    assert link["line"][0].endswith(found[2])
 
     [stall] = StallCheck(querier, TENANT, "version", [CPU_TIME], now_ms).findings()
     assert "fetch_carrier_label (app.py:89) in /label causes 100 %" in stall.text

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.attention.releases import judge_releases
+from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.documents import handler_document
 from ingest.releases.analysis.summary import sentence
@@ -65,7 +66,10 @@ def test_a_slower_route_on_a_faster_machine_does_not_make_the_others_faster(mach
 def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
     cart, search, _ = slowed(1.4)
     found, _ = compared(released([cart, search, MAIL]))
-    assert {(one.handler.name, one.cpu_sign) for one in found.handlers or ()} == {("/cart", 1), ("/search", 1)}
+    assert {(one.handler.name, one.signs[Measure.CPU]) for one in found.handlers or ()} == {
+        ("/cart", 1),
+        ("/search", 1),
+    }
 
 
 def test_a_route_with_less_than_a_second_of_cpu_time_is_not_judged() -> None:

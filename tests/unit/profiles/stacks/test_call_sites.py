@@ -30,5 +30,12 @@ def test_the_code_that_started_the_event_loop_is_not_a_call_site() -> None:
     assert sites_of(((MAIN, LOOP, FRAMEWORK, SOCKET), 4), ((MAIN, SOCKET), 1)) == {SOCKET: 4, MAIN: 1}
 
 
+def test_launchers_and_middleware_that_passes_a_request_on_are_not_call_sites() -> None:
+    launcher, middleware = CallSite("<module>", "/venv/bin/gunicorn", 8), CallSite("__call__", "/srv/middleware.py", 9)
+    inner = CallSite("inner", "/venv/lib/python3.12/site-packages/django/core/handlers/exception.py", 55)
+    found = sites_of(((launcher, SOCKET), 1), ((inner, middleware, inner, SOCKET), 2), ((inner, middleware, SOCKET), 4))
+    assert found == {SOCKET: 3, middleware: 4}
+
+
 def test_an_empty_profile_has_no_call_sites() -> None:
     assert not call_sites(empty_stack_profile())

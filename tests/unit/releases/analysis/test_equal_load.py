@@ -114,3 +114,9 @@ def test_only_lasting_work_is_a_regression(before: range, after: range, verdict:
     left = side([busy if step in before else SHOP for step in range(48)])
     right = side([busy if step in after else SHOP for step in range(12)])
     assert compare(left, right, 0.02).verdict == verdict
+
+
+def test_by_shares_a_handler_that_grew_as_a_whole_is_slower() -> None:
+    before = {f"main;dispatch_request;{name};{name}_{part}": 1000 for name in "abcde" for part in "xyz"}
+    sides = steady(before), steady({stack: value * (3 if ";a;" in stack else 1) for stack, value in before.items()})
+    assert [compare(*sides, 0.02, by_shares).verdict for by_shares in (False, True)] == ["load", "slower"]

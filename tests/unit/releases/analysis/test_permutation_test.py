@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from ingest.releases.analysis.comparison import Side, compare
+from ingest.releases.analysis.significance import fisher_p_value
 from tests.support.comparing.recorded_load import recorded_load
 
 PODS, MINUTES = 5, 60
@@ -23,3 +26,8 @@ def test_regression_of_five_percentage_points_is_detected() -> None:
     rng, load = random.Random(1), recorded_load()
     slower = load.slower("dumps", 5)
     assert all("dumps" in changed(load.releases(rng, PODS, MINUTES, slower)) for _ in range(3))
+
+
+def test_fishers_test_gives_the_p_values_of_the_tea_tasting_experiment() -> None:
+    assert fisher_p_value((0, 4), (4, 4)) == pytest.approx(1 / 70)
+    assert fisher_p_value((3, 4), (1, 4)) == pytest.approx(17 / 70)

@@ -7,7 +7,9 @@ from statistics import fmean
 import pytest
 
 from ingest.releases.calls.counts import CallSource, CountedCalls
+from ingest.releases.calls.steps import step_length_ms
 from tests.support.comparing.traffic import BACKGROUND_CORES, CPU, Route, Traffic
+from tests.support.reading.memory_sources import NOW_MS
 
 SHOP, HOUR, STEP_MS = '{service_name="shop"}', (0, 3600), 120_000
 CART, SEARCH = Route("/cart", 0.6, 20, 30, 3), Route("/search", 0.3, 90)
@@ -87,3 +89,17 @@ def test_a_counter_without_routes_or_versions_counts_for_the_release_that_its_po
     assert totals(found, "", "2")[1] == pytest.approx(60 + 1000 * BACKGROUND_CORES, rel=0.04)
     selected = counted(traffic, '{service_name="shop", version="2"}', "requests_total")
     assert totals(selected, "") == totals(found, "", "2")
+
+
+@pytest.mark.parametrize("hours", [1, 20])
+def test_pods_are_summed_unless_they_lack_counts(hours: int) -> None:
+    traffic = Traffic(NOW_MS - hours * 3_600_000 - 123_456)
+    for pod in range(20):
+        traffic.run((pod * hours * 170, pod * hours * 170 + 45), [Route("/cart", 2, 20)], pod=f"p{pod}")
+    calls = traffic.calls("/cart")
+    traffic.run((0, 45), [Route("/cart", 2, 500)], NEVER, pod="old")
+    sel = traffic.selection(SHOP, (0, hours * 3600))
+    found = traffic.stored()[1].of(sel, step_length_ms(sel, 20, 1)).value
+    assert {dict(one.process).get("pod") for one in found.series} == {None, "old"}
+    assert totals(found, "/cart") == (len(calls), pytest.approx(fmean(one.cpu_ms for one in calls)))
+    assert hours == 1 or not (found.edges_ms[1:-1] % 3_600_000).any()

@@ -1,0 +1,99 @@
+"""The result of comparing the calls of two releases."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from ingest.profiles.calls import Handler
+from ingest.profiles.stacks.call_sites import CallSite
+
+
+class Measure(StrEnum):
+    """What a route or task is judged by, in the order in which changes are described."""
+
+    FAILURES = "failures"
+    CPU = "cpu"
+    QUERIES = "queries"
+    DURATION = "duration"
+    SQL_TIME = "sql_time"
+
+
+@dataclass(frozen=True, slots=True)
+class MeanCall:
+    """One handler's call count and figures per call, on one side. None means that the profiler does not send it."""
+
+    calls: int
+    cpu_ns: float
+    queries: float
+    sql_ns: float = 0.0
+    duration_ns: float | None = None
+    median_ns: float | None = None
+    p95_ns: float | None = None
+    failure_rate: float | None = None
+
+
+class Cause(NamedTuple):
+    """The line of application code that accounts for the largest part of a change."""
+
+    site: CallSite  #: ``NO_SITE`` for a failure without application code in its traceback
+    detail: str = ""  #: the library function that the line calls, its SQL statement, or the exception's class
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerChange:
+    """A route or task that changed significantly, or that is new and expensive."""
+
+    handler: Handler  #: WHOLE_SERVICE if all handlers changed together; both sides then have the right side's mix
+    left: MeanCall
+    right: MeanCall
+    #: The measures that changed, and what each adds at equal traffic, in percent of the service's total of that
+    #: measure. For failures, the change in the percentage of the handler's calls that fail.
+    sizes: Mapping[Measure, float]
+    causes: Mapping[Measure, Cause]
+
+    @property
+    def signs(self) -> dict[Measure, int]:
+        """1 for each measure that grew, and -1 for each that shrank."""
+        return {one: 1 if self.sizes[one] > 0 else -1 for one in Measure if one in self.sizes}
+
+    @property
+    def is_worse(self) -> bool:
+        """Whether any measure grew."""
+        return max(self.sizes.values()) > 0
+
+    @property
+    def is_new(self) -> bool:
+        """Whether only the right side has calls."""
+        return not self.left.calls
+
+    @property
+    def points(self) -> float:
+        """The size of the largest increase or, if there is none, of the largest decrease."""
+        return (max if self.is_worse else min)(self.sizes.values())
+
+    @property
+    def cause(self) -> Cause | None:
+        """The most specific cause. Exact counts are preferred to samples."""
+        order = Measure.FAILURES, Measure.QUERIES, Measure.SQL_TIME, Measure.DURATION, Measure.CPU
+        return next((self.causes[one] for one in order if one in self.causes), None)
+
+
+class UncomparedHandler(NamedTuple):
+    """A route or task without a verdict."""
+
+    handler: Handler
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class CallComparison:
+    """The verdicts on all routes and tasks."""
+
+    #: The worse ones first, then by size. None if no handler could be compared.
+    changes: tuple[HandlerChange, ...] | None
+    not_compared: tuple[UncomparedHandler, ...] = ()
+    problem: str = ""  #: why ``changes`` is None
+    limits: tuple[str, ...] = ()  #: sentences on what could not be judged for the handlers that were compared

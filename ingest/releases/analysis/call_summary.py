@@ -1,0 +1,119 @@
+"""Describes the changes of routes and tasks in words."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.releases.analysis.call_changes import Cause, HandlerChange, Measure, UncomparedHandler
+from ingest.releases.analysis.comparison import FunctionCost
+from ingest.text.chat_text import Escape
+from ingest.time_units import NS_PER_MS, NS_PER_SECOND
+
+#: Maximum number of handlers that one sentence names.
+_MOST_NAMED: Final = 5
+_TIME_LEADS: Final = {Measure.DURATION: "It waits in", Measure.CPU: "The CPU time grew most in"}
+
+
+def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str) -> str:
+    """Describe how a route or task changed, and name the responsible lines."""
+    noun = "run" if one.handler.label == LABEL_TASK else "request" if one.handler.name else "call"
+    subject, since = escape(one.handler.title) if one.handler.name else "The service", release and f" since {release}"
+    if one.is_new:
+        subject, since = f"{subject} is new{release and f' in {release}'} and", ""
+    sentences: list[str] = []
+    for measure in _described(one):
+        now, was, more = _clause(one, measure, noun, escape)
+        scope = "" if sentences else since if measure is Measure.FAILURES else f" per {noun}{since}"
+        sentences.append(f"{'It' if sentences else subject} {now}{scope}{'' if one.is_new else f', was {was}'}{more}.")
+    for measure, (site, called) in time_causes(one):
+        lead = "Its most expensive code is" if one.is_new else _TIME_LEADS[measure]
+        sentences.append(f"{lead} {_code(site, escape)}{called and f', which calls {escape(called)}'}.")
+    return " ".join(sentences)
+
+
+def describe_cost(cost: FunctionCost, escape: Escape) -> str:
+    """Describe what a function costs in the handlers that run it."""
+    noun = "call" if any(one.label == LABEL_TASK for one in cost.handlers) else "request"
+    now, was = _times(cost.right_ns, cost.left_ns)
+    scope = f"in every {noun}" if cost.is_everywhere else f"per {noun}"
+    source = f", from {_code(cost.site, escape)}" if cost.site else ""
+    where = "" if cost.is_everywhere else f", in {_listed(cost.handlers, escape)}"
+    return f"It takes {now} of CPU {scope}, was {was}{source}{where}."
+
+
+def describe_uncompared(skipped: Iterable[UncomparedHandler], escape: Escape) -> Iterator[str]:
+    """Yield one sentence for each reason why handlers were not compared."""
+    by_reason: dict[str, list[Handler]] = defaultdict(list)
+    for handler, reason in skipped:
+        by_reason[reason].append(handler)
+    for reason, handlers in by_reason.items():
+        yield f"Not compared ({reason}): {_listed(handlers, escape)}."
+
+
+def _described(one: HandlerChange) -> list[Measure]:
+    """Return the measures that changed, without a duration that only repeats the change in CPU time."""
+    added_ns = (one.right.duration_ns or 0) - (one.left.duration_ns or 0)
+    repeats = Measure.CPU in one.sizes and 0 < added_ns / (one.right.cpu_ns - one.left.cpu_ns) < 2
+    return [measure for measure in one.signs if not (repeats and measure is Measure.DURATION)]
+
+
+def _clause(one: HandlerChange, measure: Measure, noun: str, escape: Escape) -> tuple[str, str, str]:
+    """Return the predicate with the new value, the old value, and further details."""
+    left, right, cause = one.left, one.right, one.causes.get(measure)
+    source = f", from {escape(cause.site.position)}" if cause and cause.site.position else ""
+    match measure:
+        case Measure.FAILURES:
+            now, was = (f"{_number(100 * (side.failure_rate or 0))} %" for side in (right, left))
+            return f"fails in {now} of {noun}s", was, f": {escape(cause.detail)}{source}" if cause else ""
+        case Measure.CPU:
+            now, was = _times(right.cpu_ns, left.cpu_ns)
+            return f"takes {now} of CPU", was, ""
+        case Measure.QUERIES:
+            now = _number(right.queries)
+            return f"runs {now} {'query' if now == '1' else 'queries'}", _number(left.queries), source
+        case Measure.DURATION:
+            now, was = _times(right.duration_ns or 0, left.duration_ns or 0)
+            pairs = ("median", right.median_ns, left.median_ns), ("p95", right.p95_ns, left.p95_ns)
+            more = "; ".join(f"{name} {', was '.join(_times(new, old))}" for name, new, old in pairs if new and old)
+            return f"lasts {now}", was, more and f" ({more})"
+        case Measure.SQL_TIME:
+            now, was = _times(right.sql_ns, left.sql_ns)
+            return f"spends {now} in SQL", was, source
+
+
+def time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
+    """Yield the lines that add waiting or CPU time, except those that are named for their queries."""
+    named = {cause.site for measure, cause in one.causes.items() if measure in (Measure.QUERIES, Measure.SQL_TIME)}
+    for measure in _TIME_LEADS:
+        if (cause := one.causes.get(measure)) and cause.site not in named:
+            named.add(cause.site)
+            yield measure, cause
+
+
+def is_template(site: CallSite) -> bool:
+    """Return whether a line belongs to a template, whose frame is named after its file."""
+    return site.file.endswith(site.function) and "." in site.function
+
+
+def _code(site: CallSite, escape: Escape) -> str:
+    return escape(site.position) if is_template(site) else f"{escape(site.function)} ({escape(site.position)})"
+
+
+def _listed(handlers: Sequence[Handler], escape: Escape) -> str:
+    more = f" and {len(handlers) - _MOST_NAMED} more" if handlers[_MOST_NAMED:] else ""
+    return ", ".join(escape(one.title) if one.name else "all calls" for one in handlers[:_MOST_NAMED]) + more
+
+
+def _times(now_ns: float, was_ns: float) -> tuple[str, str]:
+    """Format two times in the same unit, which only the first one shows."""
+    scale, unit = (NS_PER_SECOND, "s") if min(now_ns, was_ns) >= NS_PER_SECOND else (NS_PER_MS, "ms")
+    return f"{_number(now_ns / scale)} {unit}", _number(was_ns / scale)
+
+
+def _number(value: float) -> str:
+    """Format a number with two significant digits, but never round away digits before the decimal point."""
+    return f"{value:.0f}" if value >= 9.95 else f"{round(value, 3):.2g}"

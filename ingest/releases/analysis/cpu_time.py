@@ -1,0 +1,128 @@
+"""Tests the CPU time per call of each route or task.
+
+The same code takes more CPU time on a busy or slower machine. This noise affects all handlers of a process alike, so
+each handler is tested against the other handlers in the same time steps and instances. If most handlers change
+together, no handlers remain as a reference, and the change is reported only if it is large.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.call_rows import ROUGH_NS
+from ingest.profiles.stacks.columns import I64
+from ingest.releases.analysis.call_changes import Measure
+from ingest.releases.analysis.call_totals import CallSide, CallTotals, Mask
+from ingest.releases.analysis.durations import quantile_signs
+from ingest.releases.analysis.permutation_test import F64, Ratios
+from ingest.releases.analysis.significance import CALL_INTERVALS, Observed, lasts, significant_signs
+
+#: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
+#: show in the handler's plain cost.
+LEAST_CHANGE: Final = 0.1
+#: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
+#: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
+LEAST_COMMON_CHANGE: Final = 0.3
+_COMMON_DEVIATIONS: Final = 3.0
+#: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
+#: handlers are noisier and weigh less.
+_FULL_VOTE: Final = 0.05
+#: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
+_UNDECIDED: Final = (0.4, 0.6)
+#: The number of intervals that each side is divided into to test all handlers together.
+_COMMON_INTERVALS: Final = 6
+#: With few steps or samples, the CPU time must change by this factor and by this much in total.
+_CLEAR_FACTOR: Final = 2.0
+_CLEAR_NS: Final = 300e6
+
+
+def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, I64]:
+    """Return the sign of each handler's own change, and the sign of a change that it shares with most handlers.
+
+    At most one of the two is not 0. Only the handlers in ``is_material`` can have a change of their own.
+    """
+    own = _clear_signs(left, right) * is_material
+    common = np.zeros_like(own)
+    if not (is_tested := left.has_steps & right.has_steps).any():
+        return own, common
+    sides = [one.of(is_tested) for one in (left, right)]
+    calls, cpu_ns = np.array([one.calls for one in sides]), np.array([one.steps.cpu_ns.sum(axis=0) for one in sides])
+    signs = _relative_signs(sides, cpu_ns, calls) * (is_material[is_tested] & (cpu_ns.max(axis=0) >= ROUGH_NS))
+    own[is_tested] = signs = np.where(signs, signs, own[is_tested])
+    is_rest = (signs == 0) & (cpu_ns > 0).all(axis=0)
+    if 2 * cpu_ns[0, is_rest].sum() > cpu_ns[0].sum():
+        common[is_tested] = is_rest * _common_sign(sides, is_rest)
+    return own, common
+
+
+def _clear_signs(left: CallSide, right: CallSide) -> I64:
+    """Find changes that are too large for a machine to cause. The median duration must confirm them."""
+    before, after = (np.maximum(one.mean(Measure.CPU), 1.0) for one in (left, right))
+    signs = quantile_signs(left, right, 0.5, _CLEAR_FACTOR - 1)
+    is_clear = signs * np.log(after / before) >= math.log(_CLEAR_FACTOR)
+    found: I64 = signs * (is_clear & (np.abs(after - before) * np.minimum(left.calls, right.calls) >= _CLEAR_NS))
+    return found
+
+
+def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
+    """Test whether each handler's CPU time per call changed relative to the other handlers."""
+    usual = cpu_ns.sum(axis=0) / calls.sum(axis=0)
+
+    def relative(totals: CallTotals) -> Ratios:
+        expected = totals.calls * usual
+        others, others_expected = (one.sum(axis=1, keepdims=True) - one for one in (totals.cpu_ns, expected))
+        has_reference = (others > 0) & (others_expected > 0)
+        speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
+        return Ratios(totals.cpu_ns * has_reference, expected * speed)
+
+    # A single step may have too few calls of the other handlers to show the machine's speed.
+    left, right = (Observed(relative(side.steps.merged(CALL_INTERVALS)), relative(side.instances)) for side in sides)
+    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
+    # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
+    # shows which handler really changed.
+    before, after = np.maximum(cpu_ns / calls, 1.0)
+    changes = np.log(after / before)
+    shared = _shared_change(changes, cpu_ns[0])
+    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
+    least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
+    significant: I64 = signs * (signs * changes >= least)
+    return significant
+
+
+def _shared_change(changes: F64, cpu_ns: F64) -> float:
+    """Return the change that most handlers have in common, as a weighted median.
+
+    If the handlers' changes disagree, the value nearest to 0 is preferred.
+    """
+    votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
+    return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))
+
+
+def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
+    """Test whether the combined CPU time per call of ``handlers`` changed, corrected for the mix of calls."""
+    steps, instances = ([one.of(handlers) for one in both] for both in zip(*(side[:2] for side in sides), strict=True))
+    usual = steps[0].cpu_ns.sum(axis=0) / steps[0].calls.sum(axis=0)
+
+    def index(totals: CallTotals) -> Ratios:
+        return Ratios(totals.cpu_ns.sum(axis=1, keepdims=True), totals.calls @ usual[:, None])
+
+    left, right = map(index, steps)
+    change = math.log(right.overall[0] / left.overall[0])
+    # The load of a machine drifts, so more intervals do not average it out. More instances do.
+    over_time = np.mean([_log_variance(one.merged(_COMMON_INTERVALS)) for one in (left, right)])
+    over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)
+    least = max(math.log1p(LEAST_COMMON_CHANGE), _COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
+    return int(np.sign(change)) if abs(change) >= least and lasts(left, right)[0] else 0
+
+
+def _log_variance(index: Ratios) -> float:
+    """Return the variance of the logarithm of a single ratio. Observations are weighted by their denominators."""
+    ratios = index.each[:, 0]
+    is_known = ratios > 0
+    if is_known.sum() < 2:
+        return 0.0
+    return float(np.cov(np.log(ratios[is_known]), aweights=index.denominators[is_known, 0]))

@@ -1,0 +1,80 @@
+"""Tests the durations of calls.
+
+A busy host prolongs calls although the code is unchanged, and does so significantly. The tests here therefore only
+propose changes. A change counts if CPU time or queries explain it, or if :mod:`ingest.releases.analysis.waiting` finds
+the line that waits.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.stacks.columns import I64
+from ingest.releases.analysis.call_changes import Measure
+from ingest.releases.analysis.call_totals import CallSide
+from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.significance import (
+    CALL_INTERVALS,
+    COUNT_LEVEL,
+    fisher_p_value,
+    is_consistent,
+    significant_signs,
+)
+
+#: The smallest change in a mean or median, in nanoseconds and as a fraction of the smaller value.
+LEAST_NS: Final = 10e6
+LEAST_CHANGE: Final = 0.25
+#: The fraction for the 95th percentile, which varies more.
+LEAST_TAIL_CHANGE: Final = 1.0
+#: A host is blamed for at most this factor. Beyond it, the other handlers have probably changed too.
+MOST_HOST_FACTOR: Final = 4.0
+
+
+def least_change_ns(before: F64, after: F64) -> F64:
+    """Return the smallest difference between two mean times that is reported."""
+    least: F64 = np.maximum(LEAST_NS, LEAST_CHANGE * np.minimum(before, after))
+    return least
+
+
+def duration_signs(left: CallSide, right: CallSide) -> I64:
+    """Return 1 for each handler whose mean, median or 95th percentile grew, -1 if it shrank, and otherwise 0."""
+    before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)
+    signs = np.zeros(len(before), np.int64)
+    if (is_tested := left.has_steps & right.has_steps & (before > 0) & (after > 0)).any():
+        was, now = (one.of(is_tested).observed(Measure.DURATION) for one in (left, right))
+        signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, least_change_ns(before, after)[is_tested], 0.0)
+    for q, least in ((0.5, LEAST_CHANGE), (0.95, LEAST_TAIL_CHANGE)):
+        signs = np.where(signs, signs, quantile_signs(left, right, q, least))
+    return signs
+
+
+def quantile_signs(left: CallSide, right: CallSide, q: float, least_change: float) -> I64:
+    """Test a quantile of each handler, by counting the calls that are longer than a value between the two sides'.
+
+    This needs many calls, but not many steps, and a few outliers do not affect it.
+    """
+    signs = np.zeros(len(left.histograms), np.int64)
+    for at, both in enumerate(zip(left.histograms, right.histograms, strict=True)):
+        before, after = (one.quantile(q) for one in both)
+        if before and after and abs(after - before) >= max(LEAST_NS, least_change * min(before, after)):
+            was, now = ((one.calls_above(math.sqrt(before * after)), one.calls) for one in both)
+            signs[at] = np.sign(after - before) * (fisher_p_value(was, now) <= COUNT_LEVEL / len(signs))
+    if signs.any():
+        least = np.full(len(signs), (1 - q) * LEAST_NS)
+        signs *= is_consistent(left.observed(Measure.DURATION), right.observed(Measure.DURATION), least)
+        signs *= signs * (right.mean(Measure.DURATION) - left.mean(Measure.DURATION)) > 0
+    return signs
+
+
+def host_factors(left: CallSide, right: CallSide) -> F64:
+    """Return, for each handler, the factor by which the median of the other handlers' durations has changed."""
+    before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)
+    known = np.flatnonzero((before > 0) & (after > 0))
+    factors = np.ones(len(before))
+    if len(known) > 1:
+        changes = np.log(after[known] / before[known])
+        factors[known] = np.exp([np.median(np.delete(changes, at)) for at in range(len(known))])
+    return np.clip(factors, 1 / MOST_HOST_FACTOR, MOST_HOST_FACTOR)

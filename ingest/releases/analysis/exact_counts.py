@@ -1,0 +1,71 @@
+"""Tests queries and failures per call. Both are counted exactly, and neither depends on the speed of the machine."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.stacks.columns import I64
+from ingest.releases.analysis.call_changes import Measure
+from ingest.releases.analysis.call_totals import CallSide, Mask
+from ingest.releases.analysis.significance import (
+    CALL_INTERVALS,
+    COUNT_LEVEL,
+    fisher_p_value,
+    is_consistent,
+    significant_signs,
+)
+
+#: The smallest change in the queries per call, as a number and as a fraction of the smaller value.
+LEAST_QUERIES: Final = 2.0
+LEAST_QUERY_CHANGE: Final = 0.25
+#: The fraction for handlers whose calls differ between the sides and fall in too few steps to show their variation.
+_LEAST_UNTESTED_CHANGE: Final = 1.0
+#: The smallest change in the failure rate, in absolute terms and as a fraction of the smaller rate.
+LEAST_FAILURE_RATE: Final = 0.01
+_LEAST_FAILURE_CHANGE: Final = 0.5
+#: Replayed calls that start or stop failing at this rate need no test. Rarer failures may be chance.
+_CLEAR_FAILURE_RATE: Final = 0.25
+#: Two sides ran the same workload if this fraction of their calls belongs to handlers with equal numbers of calls.
+_REPLAYED: Final = 0.5
+
+
+def replayed(left: CallSide, right: CallSide) -> Mask:
+    """Return the handlers that received the same calls on both sides, as in two runs of a test suite.
+
+    Their counts can be compared directly, however few calls there are.
+    """
+    is_equal: Mask = (left.calls == right.calls) & (left.calls > 0)
+    return is_equal & bool(left.calls[is_equal].sum() >= _REPLAYED * left.calls.sum())
+
+
+def query_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
+    """Return 1 for each handler whose queries per call grew, -1 if they shrank, and otherwise 0."""
+    before, after = left.mean(Measure.QUERIES), right.mean(Measure.QUERIES)
+    has_steps = left.has_steps & right.has_steps
+    fraction = np.where(has_steps | is_replayed, LEAST_QUERY_CHANGE, _LEAST_UNTESTED_CHANGE)
+    least = np.maximum(LEAST_QUERIES, fraction * np.minimum(before, after)) * (1 - 1e-9)
+    is_direct = (is_replayed | ~has_steps) & (np.abs(after - before) >= least)
+    is_direct &= is_consistent(left.observed(Measure.QUERIES), right.observed(Measure.QUERIES), least)
+    signs: I64 = np.sign(after - before).astype(np.int64) * is_direct
+    if (is_tested := has_steps & ~is_direct).any():
+        was, now = (one.of(is_tested).observed(Measure.QUERIES) for one in (left, right))
+        signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, least[is_tested], 0.0)
+    return signs
+
+
+def failure_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
+    """Return 1 for each handler whose failure rate grew, -1 if it shrank, and otherwise 0."""
+    before, after = left.mean(Measure.FAILURES), right.mean(Measure.FAILURES)
+    least = np.maximum(LEAST_FAILURE_RATE, _LEAST_FAILURE_CHANGE * np.minimum(before, after))
+    has_changed = left.has_outcomes & right.has_outcomes & (np.abs(after - before) >= least)
+    has_changed &= is_consistent(left.observed(Measure.FAILURES), right.observed(Measure.FAILURES), least)
+    # Handlers that never fail cannot raise a false alarm, so they do not count as comparisons.
+    level = COUNT_LEVEL / max(1, int(np.count_nonzero(before + after)))
+    is_certain = is_replayed & (np.abs(after - before) >= _CLEAR_FAILURE_RATE) & (np.minimum(before, after) == 0)
+    for at in np.flatnonzero(has_changed & ~is_certain).tolist():
+        was, now = ((round(one.steps.failures[:, at].sum()), round(one.calls[at])) for one in (left, right))
+        has_changed[at] = fisher_p_value(was, now) <= level
+    signs: I64 = np.sign(after - before).astype(np.int64) * has_changed
+    return signs

@@ -1,0 +1,101 @@
+"""Uses the stacks of changed handlers to confirm changes in duration, and to find the responsible lines."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure
+from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line
+from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_NS
+from ingest.releases.analysis.per_call import Proposal
+from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_waits
+
+#: Returns a handler's stacks for a measure, on the left and on the right side. Each call costs two queries.
+StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
+
+#: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
+_MOST_TRACED: Final = 10
+#: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
+_UNEVEN: Final = 1.5
+_TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
+
+
+def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
+    """Drop the changes in duration that a busy host can explain, and sort the remaining changes."""
+    if proposal.comparison.changes is None:
+        return proposal.comparison
+    found: list[HandlerChange] = []
+    traced = 0
+    for one in sorted(_worst_first(proposal.comparison.changes), key=lambda one: one.handler == WHOLE_SERVICE):
+        sign, change = one.signs.get(Measure.DURATION, 0), None
+        host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
+        if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
+            traced += 1
+            has_budget = traced <= _MOST_TRACED or one.handler == WHOLE_SERVICE
+            change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
+        found.append(
+            change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
+        )
+    return replace(proposal.comparison, changes=_worst_first([one for one in found if one.sizes]))
+
+
+def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison:
+    """Add the responsible lines to the handlers that got worse."""
+    if not comparison.changes:
+        return comparison
+    first, rest = comparison.changes[:_MOST_TRACED], comparison.changes[_MOST_TRACED:]
+    traced = (replace(one, causes={**one.causes, **dict(_causes(one, read))}) for one in first)
+    return replace(comparison, changes=(*traced, *rest))
+
+
+def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
+    """Return whether a handler's duration changed clearly more than the durations of the other handlers."""
+    short, long = (one.left, one.right)[::sign]
+    pairs = (short.duration_ns, long.duration_ns), (short.median_ns, long.median_ns)
+    return has_longer_tail(short, long, host_factor) or any(
+        before and after and after - host_factor * before >= max(LEAST_NS, LEAST_CHANGE * host_factor * before)
+        for before, after in pairs
+    )
+
+
+def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:
+    """Return whether ``one`` is the whole service, and single handlers account for much of its change in duration."""
+    explained = sum(other.sizes.get(Measure.DURATION, 0.0) for other in others)
+    return one.handler == WHOLE_SERVICE and explained / one.sizes[Measure.DURATION] >= 0.5
+
+
+def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: StackReader) -> HandlerChange | None:
+    """Add the line that waits. Return None if neither waiting, CPU time nor queries explain the duration."""
+    wall = read(one.handler, Measure.DURATION)
+    cpu = read(one.handler, Measure.CPU) if any(wall) else wall
+    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu))[::sign]
+    if (waits := longer_waits(short, long, host_factor)) is None:
+        return one if sign in (one.signs.get(Measure.CPU), one.signs.get(Measure.QUERIES)) else None
+    site = grown_line(short.wall, waits) if sign > 0 else None
+    return replace(one, causes={Measure.DURATION: cause_at(site, waits)}) if site else one
+
+
+def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Cause]]:
+    grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION}
+    if Measure.QUERIES in grown:
+        grown.discard(Measure.SQL_TIME)
+    for measure in sorted(grown):
+        before, after = read(one.handler, measure)
+        is_common = one.handler == WHOLE_SERVICE and measure is Measure.CPU and one.left.cpu_ns > 0
+        if measure is Measure.FAILURES:
+            cause = failure_cause(before, after)
+        else:
+            site = grown_line(before, after, _UNEVEN * one.right.cpu_ns / one.left.cpu_ns if is_common else 1.0)
+            cause = cause_at(site, after) if site else None
+        if cause is not None:
+            yield measure, cause
+
+
+def _worst_first(changes: Sequence[HandlerChange]) -> tuple[HandlerChange, ...]:
+    def rank(one: HandlerChange) -> tuple[bool, bool, float]:
+        return one.signs.get(Measure.FAILURES) == 1, one.is_worse, abs(one.points)
+
+    return tuple(sorted(changes, key=rank, reverse=True))

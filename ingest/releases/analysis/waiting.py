@@ -1,0 +1,85 @@
+"""Tells a call that waits longer from a call on a busy host.
+
+A thread that waits for a core is interrupted wherever it computes, so its added wall time is spread like its CPU time.
+A thread that waits for a server or a lock spends the added time on a few lines that use almost no CPU time.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final, NamedTuple
+
+from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.releases.analysis.call_changes import MeanCall
+from ingest.releases.analysis.code_lines import CodePath, PathValues
+from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_TAIL_CHANGE, MOST_HOST_FACTOR
+
+#: A line blocks if its wall time is this many times its CPU time.
+_BLOCKING: Final = 15.0
+#: The CPU time that a line may have used without being sampled.
+_UNSAMPLED_NS: Final = 20e6
+#: This many blocking functions must account for half of the added duration.
+_MOST_FUNCTIONS: Final = 3
+#: Outside application code, calls also wait for thread pools and the GIL. Only a longer wait per call counts there.
+_LEAST_LIBRARY_NS: Final = 100e6
+#: Without stacks, the added waiting must be this many times the CPU time of the whole call.
+_TIMES_CPU: Final = 5.0
+
+
+class TimedCall(NamedTuple):
+    """A handler's mean call, with its wall time and CPU time by line. The values are empty if they are unknown."""
+
+    mean: MeanCall
+    wall: PathValues
+    cpu: PathValues
+
+    @property
+    def wait_ns(self) -> float:
+        """The duration that is not CPU time."""
+        return max(0.0, (self.mean.duration_ns or 0.0) - self.mean.cpu_ns)
+
+
+def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathValues | None:
+    """Return the lines on which ``long`` waits longer than ``short``, or None if a busy host can explain the change.
+
+    ``host_factor`` is the factor by which other handlers got slower. The result is empty if there are no stacks.
+    """
+    added_ns, host_factor = long.wait_ns - short.wait_ns, max(1.0, host_factor)
+    if added_ns <= 0:
+        return None
+    if not long.wall:
+        least_ns = max(short.wait_ns * ((1 + LEAST_CHANGE) * host_factor - 1), _TIMES_CPU * long.mean.cpu_ns)
+        return {} if added_ns >= least_ns else None
+    floor_ns = _UNSAMPLED_NS / long.mean.calls
+    blocking = {one: ns for one, ns in long.wall.items() if ns >= _BLOCKING * (long.cpu.get(one, 0.0) + floor_ns)}
+    before, after = _by_functions(short.wall), _by_functions(blocking)
+    growth = {one: after[one] - before[one] for one in after}
+    grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _LEAST_LIBRARY_NS)]
+    grown = sorted(grown, key=growth.__getitem__)[-_MOST_FUNCTIONS:]
+    was, now = (sum(side[one] for one in grown) for side in (before, after))
+    # The rest of the call shows the state of the host too, even if there is no other handler.
+    rest_before, rest_after = sum(short.wall.values()) - was, sum(long.wall.values()) - now
+    rest_factor = (rest_after + _BLOCKING * floor_ns) / (rest_before + _BLOCKING * floor_ns)
+    host_factor = max(host_factor, min(rest_factor, MOST_HOST_FACTOR))
+    is_beyond_host = now >= (1 + LEAST_CHANGE) * host_factor * was or has_longer_tail(
+        short.mean, long.mean, host_factor
+    )
+    if 2 * (now - was) < added_ns or not is_beyond_host:
+        return None
+    return {one: ns for one, ns in blocking.items() if _functions(one) in grown}
+
+
+def has_longer_tail(short: MeanCall, long: MeanCall, host_factor: float) -> bool:
+    """Return whether the 95th percentile grew clearly more than ``host_factor``."""
+    return bool(short.p95_ns and long.p95_ns and long.p95_ns >= (1 + LEAST_TAIL_CHANGE) * host_factor * short.p95_ns)
+
+
+def _functions(path: CodePath) -> tuple[str, str]:
+    return path.own.function, path.leaf.function
+
+
+def _by_functions(values: PathValues) -> dict[tuple[str, str], float]:
+    found: dict[tuple[str, str], float] = defaultdict(float)
+    for path, value in values.items():
+        found[_functions(path)] += value
+    return found

@@ -1,0 +1,187 @@
+"""Reads what the comparison of routes and tasks needs. Instances and stacks are read only if something changed."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.calls import (
+    BUCKET_CALLS,
+    BUCKET_DURATION,
+    CALL_DURATION,
+    FAILURES,
+    LABEL_METHOD,
+    LABEL_ROUTE,
+    LABEL_VARIANT,
+    QUERIES,
+    QUERY_DURATION,
+    WALL_TIME,
+    WHOLE_SERVICE,
+    Handler,
+    handler_of,
+)
+from ingest.profiles.durations import DurationHistogram
+from ingest.profiles.frame_filter import FrameFilter
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.sample_filter import SampleFilter
+from ingest.profiles.stacks.columns import Labels
+from ingest.querier.duration_histograms import histograms_of
+from ingest.querier.observations import INSTANCE_LABELS
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
+from ingest.releases.analysis.call_changes import CallComparison, Measure
+from ingest.releases.analysis.call_totals import CallSide, CallTotals
+from ingest.releases.analysis.code_lines import PathValues, path_values
+from ingest.releases.analysis.counted import HandlerCpu
+from ingest.releases.analysis.per_call import propose_changes
+from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.tracing import confirmed, with_causes
+from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
+from ingest.releases.calls.statistics import HANDLER_LABELS
+from ingest.releases.queries import QueryLog
+
+#: The types that a comparison needs besides calls, their duration and CPU time.
+COMPARED_TYPES: Final = (FAILURES, QUERIES, QUERY_DURATION)
+
+
+class CallComparer:
+    """One comparison of the calls of two selections. Methods raise QueryRejectedError and UnavailableError."""
+
+    def __init__(
+        self,
+        querier: Querier,
+        counts: CallCounts,
+        log: QueryLog,
+        selections: Sequence[Selection],
+        counted: Sequence[CountedCalls],
+    ) -> None:
+        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with ``COMPARED_TYPES``."""
+        assert selections[1].profile_type is not None
+        self._querier, self._counts, self._log = querier, counts, log
+        self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
+        # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
+        differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
+        self._ignored = dict.fromkeys(differing & {LABEL_METHOD, LABEL_VARIANT}, "")
+        self._known = {one.handler for side in counted for one in side.series if one.handler is not None}
+        self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
+        numbers = {one: at for at, one in enumerate(self._handlers)}
+        self._column: dict[Handler | None, int] = {one: numbers[one._replace(**self._ignored)] for one in self._known}
+        self._sides = [self._side(*both) for both in zip(selections, counted, strict=True)]
+
+    def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
+        """Judge each route and task."""
+        left, right = self._sides
+        proposal = propose_changes(self._handlers, left, right, smallest_change)
+        if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
+            left, right = map(self._with_instances, self._sides, self._selections, self._counted)
+            proposal = propose_changes(self._handlers, left, right, smallest_change)
+        read = cache(self._stacks)
+        found = confirmed(proposal, read)
+        return with_causes(found, read) if finds_causes else found
+
+    def handler_cpu(self) -> HandlerCpu | None:
+        """Return all CPU time by handler, or None if calls are counted only for the whole service."""
+        if WHOLE_SERVICE in self._handlers:
+            return None
+        cpu_ns = np.zeros((2, len(self._handlers) + 1))
+        for at, side in enumerate(self._counted):
+            for one in side.series:
+                cpu_ns[at, self._column.get(one.handler, -1)] += np.sum(one.values.get(self._cpu, 0.0))
+        means = np.array([one.mean(Measure.CPU) for one in self._sides])
+        return HandlerCpu(self._handlers, cpu_ns, np.array([one.calls for one in self._sides]), means)
+
+    def function_cpu(self, function: str) -> F64:
+        """Return a function's CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
+        cpu_ns = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(self._selections):
+            # A point covers the step that ends at it.
+            point = replace(_with_function(sel, function), start_ms=sel.end_ms)
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                cpu_ns[at, self._column_of(line.labels)] += sum(line.values)
+        return cpu_ns
+
+    def function_stacks(self, function: str) -> Sequence[PathValues]:
+        """Return the CPU stacks that contain a function, on both sides, per call of the service."""
+        return [
+            path_values(
+                self._log.value(self._querier.merge_by_location(_with_function(sel, function))), side.calls.sum()
+            )
+            for sel, side in zip(self._selections, self._sides, strict=True)
+        ]
+
+    def _types(self, duration: ProfileType) -> dict[Measure, ProfileType]:
+        return dict(zip(Measure, (FAILURES, self._cpu, QUERIES, duration, QUERY_DURATION), strict=True))
+
+    def _column_of(self, labels: Labels) -> int:
+        """Return the index of a series' handler, or -1 for work outside calls."""
+        return self._column.get(handler_of(dict(labels), self._known), -1)
+
+    def _side(self, sel: Selection, counted: CountedCalls) -> CallSide:
+        histograms = {}
+        if counted.source is CallSource.PROFILE:
+            calls, sums = (
+                self._log.value(
+                    self._querier.totals(replace(sel, profile_type=one), _length(sel), HANDLER_LABELS, True)
+                )
+                for one in (BUCKET_CALLS, BUCKET_DURATION)
+            )
+            histograms = histograms_of(calls, sums, self._column_of)
+        steps, instances = self._totals(counted)
+        return CallSide(
+            steps,
+            instances if counted.source is CallSource.METRIC else steps.merged(1),
+            [histograms.get((at, 0), DurationHistogram()) for at in range(len(self._handlers))],
+            sum(float(one.values[self._cpu] @ one.covered) for one in counted.series if self._cpu in one.values),
+        )
+
+    def _with_instances(self, side: CallSide, sel: Selection, counted: CountedCalls) -> CallSide:
+        if counted.instances <= 1:
+            return side
+        by_instance = self._log.value(self._counts.of(sel, _length(sel), INSTANCE_LABELS, COMPARED_TYPES))
+        return side._replace(instances=self._totals(by_instance)[1])
+
+    def _totals(self, counted: CountedCalls) -> tuple[CallTotals, CallTotals]:
+        """Sum all series by step and by instance, using only the steps that have call counts."""
+        # Only a profiler that counts calls sends the other types. It sends no profile of a type whose total is 0.
+        has_all = all(one.source is CallSource.PROFILE for one in self._counted)
+        types, nothing = self._types(CALL_DURATION).values(), np.zeros(counted.steps)
+        shape = 1 + len(types), len(self._handlers)
+        steps = np.zeros((shape[0], counted.steps, shape[1]))
+        instances: dict[Labels, F64] = defaultdict(lambda: np.zeros(shape))
+        for one in counted.series:
+            if (at := self._column.get(one.handler)) is not None:
+                values = (one.values.get(kind, nothing) if has_all or kind == self._cpu else nothing for kind in types)
+                lines = np.array([one.calls, *values]) * one.covered
+                steps[:, :, at] += lines
+                instances[tuple(pair for pair in one.process if pair[0] in INSTANCE_LABELS)][:, at] += lines.sum(axis=1)
+        by_instance = np.reshape(list(instances.values()), (len(instances), *shape)).swapaxes(0, 1)
+        return CallTotals(*steps), CallTotals(*by_instance)
+
+    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
+        matchers = handler.matchers if self._ignored else handler.exact_matchers
+        is_chosen = [one == handler for one in self._handlers]
+        if not any(is_chosen):
+            # All requests, or else all tasks. Idle threads have wall time too, and must be left out.
+            label = min((one.label for one in self._handlers), key=lambda name: name != LABEL_ROUTE)
+            matchers, is_chosen = (Matcher(label, "!=", ""),), [one.label == label for one in self._handlers]
+        found = []
+        for sel, side in zip(self._selections, self._sides, strict=True):
+            own = replace(sel, matchers=(*sel.matchers, *matchers), profile_type=self._types(WALL_TIME)[measure])
+            found.append(
+                path_values(self._log.value(self._querier.merge_by_location(own)), side.calls[is_chosen].sum())
+            )
+        return found
+
+
+def _with_function(sel: Selection, function: str) -> Selection:
+    return replace(sel, choice=SampleFilter(frame_filter=FrameFilter((function,))))
+
+
+def _length(sel: Selection) -> int:
+    return sel.end_ms - sel.start_ms + 1

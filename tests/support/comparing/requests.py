@@ -1,0 +1,101 @@
+"""Simulates releases as the current profiler records them: sampled stacks, and exact calls, durations and failures."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from tests.support.comparing.traffic import Traffic
+from tests.support.profiles.pprof_model import Profile, Sample
+
+Frame = tuple[str, str, int]
+
+_PACKAGES = "/venv/lib/python3.12/site-packages"
+_DISPATCH = ("_get_response", f"{_PACKAGES}/django/core/handlers/base.py", 197)
+_SERVER = (("<module>", "/venv/bin/gunicorn", 8), ("Timing.__call__", "/srv/middleware.py", 12), _DISPATCH)
+_UPLOAD_S, _PERIOD_NS = 10, 10**7
+_DURATION = ("duration", "nanoseconds")
+_TYPES = {
+    "process_cpu": (("cpu", "nanoseconds"),),
+    "wall": (("wall", "nanoseconds"),),
+    "calls": (("calls", "count"), _DURATION),
+    "call_durations": (("calls", "count"), _DURATION),
+    "call_failures": (("failures", "count"), _DURATION),
+    "sql": (("queries", "count"), _DURATION),
+}
+
+
+@dataclass(frozen=True)
+class Work:
+    """A line of the application that calls a library. It runs in the fraction ``chance`` of the requests."""
+
+    function: str
+    line: int
+    cpu_ms: float = 0
+    wait_ms: float = 0
+    queries: int = 0
+    raises: str = ""
+    chance: float = 1
+    library: str = "dumps"
+
+    @property
+    def stack(self) -> tuple[Frame, ...]:
+        return (*_SERVER, (self.function, "/srv/views.py", self.line), (self.library, f"{_PACKAGES}/lib.py", 1))
+
+
+@dataclass(frozen=True)
+class View:
+    """A handler such as ``GET /cart``. Without a method, it is recorded as by version 0.8."""
+
+    name: str
+    per_second: float
+    work: tuple[Work, ...]
+
+
+def serve(
+    traffic: Traffic,
+    during: tuple[int, int],
+    views: Sequence[View],
+    busy: float = 1,
+    replay: bool = False,
+    **labels: str,
+) -> dict[str, list[float]]:
+    """Add a process to ``traffic``, and return the true durations of each view in nanoseconds.
+
+    On a ``busy`` host, computing takes that many times as long. With ``replay``, the number of calls is fixed.
+    """
+    rng, durations = traffic.rng, defaultdict(list)
+    process = tuple(sorted({"service_name": "shop", **labels}.items()))
+    for start_s in range(*during, _UPLOAD_S):
+        sums: dict[str, dict[tuple, list[float]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
+        for view in views:
+            method, _, route = view.name.rpartition(" ")
+            own = (("method", method), ("route", route))[not method :]
+            calls = view.per_second * _UPLOAD_S
+            for _ in range(int(calls if replay else calls * rng.uniform(0.5, 1.5) + rng.random())):
+                records, took_ns = [], 0.0
+                for work in (one for one in view.work if rng.random() < one.chance):
+                    cpu_ns, wait_ns = (1e6 * one * rng.uniform(0.7, 1.3) for one in (work.cpu_ms, work.wait_ms))
+                    wall_ns = cpu_ns + wait_ns + (cpu_ns + 1e6) * (busy - 1) * rng.expovariate(1)
+                    took_ns += wall_ns
+                    for name, time_ns in (("process_cpu", cpu_ns), ("wall", wall_ns)):
+                        records.append((name, work.stack, int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS, 0))
+                    records.append(("sql", work.stack, work.queries, wall_ns))
+                    records.append(("call_failures", (*work.stack, (work.raises, "", 0)), bool(work.raises), wall_ns))
+                bound = math.ceil(2 ** (math.ceil(8 * math.log2(took_ns)) / 8))
+                records.append(("calls", ((route, "", 0),), 1, took_ns))
+                records.append(("call_durations", ((f"<= {bound} ns", "", 0),), bool(method), took_ns))
+                durations[view.name].append(took_ns)
+                for name, stack, first, second in records:
+                    if first:
+                        sums[name][stack, own][0] += first
+                        sums[name][stack, own][1] += round(second)
+        for name, values in sums.items():
+            types = _TYPES[name]
+            samples = [Sample(stack, tuple(both[: len(types)]), own) for (stack, own), both in values.items()]
+            period_type, time_ns = ("", "") if types[1:] else types[0], (traffic.start_ms + 1000 * start_s) * 10**6
+            profile = Profile(samples, types, period_type, 0, time_ns, _UPLOAD_S * 10**9)
+            traffic.profiles.append(((("__name__", name), *process), profile.encode()))
+    return durations

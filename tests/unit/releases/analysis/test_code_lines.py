@@ -1,0 +1,29 @@
+"""Additional queries are traced to the line of application code that issues them."""
+
+from __future__ import annotations
+
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.releases.analysis.code_lines import cause_at, grown_line, path_values
+from tests.support.profiles.stack_model import Location, build_profile
+
+ORM = Location((("execute", "/venv/lib/python3.12/site-packages/django/db/utils.py", 7),))
+
+
+def queries(*lines: tuple[str, int, int]) -> StackProfile:
+    return build_profile([((Location(((name, "/app/cart.py", line),)), ORM), count) for name, line, count in lines])
+
+
+def test_a_line_that_only_moved_is_not_blamed() -> None:
+    before = queries(("total", 80, 300), ("audit", 20, 900))
+    after = queries(("total", 83, 3000), ("total", 88, 2000), ("audit", 23, 9000))
+    assert grown_line(path_values(before, 10), path_values(after, 100)) == ("total", "/app/cart.py", 88)
+
+
+def test_functions_of_one_name_are_told_apart_although_each_release_has_its_own_folder() -> None:
+    def release(folder: str, **counts: int) -> StackProfile:
+        lines = {name: Location((("process", f"/{folder}/{name}/tasks.py", 4),)) for name in counts}
+        return build_profile([((lines[name], ORM), count) for name, count in counts.items()])
+
+    after = path_values(release("2", images=90, billing=30), 1)
+    site = grown_line(path_values(release("1", images=90, billing=5), 1), after)
+    assert cause_at(site, after) == (("process", "/2/billing/tasks.py", 4), "execute")

@@ -1,0 +1,176 @@
+"""Each kind of regression is found with its route, size and line, and each kind of harmless release passes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from random import Random
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+import numpy as np
+import pytest
+
+from ingest.attention.releases import judge_releases
+from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
+from ingest.releases.analysis.documents import comparison_document
+from ingest.releases.calls.statistics import read_call_stats
+from ingest.releases.comparer import PerCallComparer
+from ingest.releases.detection import Releases
+from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.traffic import CPU, Traffic
+from tests.support.reading.memory_sources import TENANT
+
+LIMIT, SECONDS = Limit("+", 2), 300
+LOAD, PARTNER = Work("load", 5, 1, 1, queries=1, library="execute"), Work("ask", 60, wait_ms=80, library="recv")
+CART = View("GET /cart", 1, (LOAD, Work("cart", 10, 10)))
+ORDER = View("POST /cart", 0.5, (LOAD, Work("order", 20, 40)))
+STOCK = View("GET /stock", 1, (Work("stock", 30, 20), PARTNER))
+SITE = (CART, ORDER, STOCK)
+FAILING, N_PLUS_1 = (
+    Work("loan", 91, raises="KeyError", chance=1 / 3),
+    replace(LOAD, function="row", line=13, queries=40),
+)
+
+
+def plus(view: View, *work: Work) -> View:
+    return replace(view, work=(*view.work, *work))
+
+
+def released(
+    after: Sequence[View], before: Sequence[View] = SITE, seconds: int = SECONDS, seed: int = 1, **how: Any
+) -> Traffic:
+    traffic = Traffic(rng=Random(seed))
+    serve(traffic, (0, seconds), before, replay=how.get("replay", False), version="1")
+    serve(traffic, (seconds, 2 * seconds), after, version="2", **how)
+    return traffic
+
+
+def verdict(traffic: Traffic) -> dict[str, Any]:
+    """Compare over the last hour, like ``phlare compare`` by default."""
+    sides = (traffic.selection(f'{{version="{one}"}}', (-2400, 1200)) for one in "12")
+    return comparison_document(PerCallComparer(*traffic.stored()).compare(*sides, 0.02).value, CPU, 0.02)
+
+
+REGRESSIONS = {
+    "waiting": (
+        [CART, ORDER, plus(STOCK, replace(PARTNER, wait_ms=550))],
+        r"GET /stock lasts 6\d\d ms per request, was (9|10)\d \(median .*\)\. "
+        r"It waits in ask \(views.py:60\), which calls recv\.",
+    ),
+    "slow tail": (
+        [CART, ORDER, plus(STOCK, replace(PARTNER, wait_ms=900, chance=0.1))],
+        r"GET /stock lasts .* p95 \d{3,4} ms, was 1\d\d\)\. It waits in ask .*",
+    ),
+    "slow query": (
+        [plus(CART, replace(LOAD, cpu_ms=0, wait_ms=200)), ORDER, STOCK],
+        r"GET /cart lasts 2\d\d ms .* It spends \d{3} ms in SQL, was 2, from views.py:5\.",
+    ),
+    "failures": (
+        [plus(CART, FAILING), ORDER, STOCK],
+        r"GET /cart fails in [23]\d % of requests, was 0 %: KeyError, from views.py:91\.",
+    ),
+    "new route": (
+        [*SITE, View("GET /similar", 0.5, (Work("similar", 70, 150, library="ratio"),))],
+        r"GET /similar is new and takes 1[45]\d ms of CPU per request\. "
+        r"Its most expensive code is similar \(views.py:70\), which calls ratio\.",
+    ),
+    "waiting everywhere": (
+        [plus(one, replace(PARTNER, function="audit", line=3, wait_ms=60)) for one in SITE],
+        r"The service lasts 1\d\d ms per call, was \d\d\. It waits in audit \(views.py:3\).*",
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", REGRESSIONS)
+def test_a_regression_is_described_and_fails(kind: str) -> None:
+    views, expected = REGRESSIONS[kind]
+    found = verdict(released(views))
+    assert re.fullmatch(expected, found["sentence"]), found["sentence"]
+    assert LIMIT.exceeded(found)
+
+
+HARMLESS = {
+    "other mix of methods": ([replace(CART, per_second=0.4), replace(ORDER, per_second=2), STOCK], SITE),
+    "renamed function": ([CART, replace(ORDER, work=(LOAD, Work("buy", 20, 40))), STOCK], SITE),
+    "renamed route": (
+        [replace(CART, per_second=5), replace(ORDER, name="POST /buy")],
+        [replace(CART, per_second=5), ORDER],
+    ),
+    "cheap new route": ([*SITE, View("GET /about", 1, (Work("about", 80, 8),))], SITE),
+    "baseline of version 0.8": (SITE, [replace(one, name=one.name.split()[1]) for one in SITE]),
+}
+
+
+@pytest.mark.parametrize("kind", HARMLESS)
+def test_a_harmless_release_passes(kind: str) -> None:
+    found = verdict(released(*HARMLESS[kind]))
+    assert found["verdict"] == "equal", found["sentence"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("views", [SITE, [ORDER], [STOCK]], ids=["site", "computes", "waits"])
+@pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 10)])
+def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:
+    found = [verdict(released(views, views, seconds, seed, busy=busy, replay=True)) for seed in range(2)]
+    assert [one["sentence"] for one in found if one["verdict"] != "equal"] == []
+
+
+def test_a_longer_wait_is_found_on_a_busy_host() -> None:
+    found = verdict(released(REGRESSIONS["waiting"][0], busy=5))
+    assert [(one["name"], one["cause"]["line"]) for one in found["handlers"]] == [("/stock", 60)]
+
+
+@pytest.mark.parametrize("seconds", [10, 30, 120])
+def test_a_test_suite_gets_a_verdict_on_a_route_that_it_calls_once_per_upload(seconds: int) -> None:
+    rare = replace(CART, per_second=0.1)
+    found = verdict(released([plus(rare, N_PLUS_1), ORDER], [rare, ORDER], seconds, replay=True))
+    assert found["sentence"] == "GET /cart runs 41 queries per request, was 1, from views.py:13."
+    assert LIMIT.exceeded(found)
+
+
+@pytest.mark.slow
+def test_one_failing_pod_or_one_incident_is_not_a_regression() -> None:
+    pods, incident, broken = Traffic(), released([CART], [CART]), plus(CART, FAILING)
+    serve(incident, (2 * SECONDS, 2 * SECONDS + 20), [replace(broken, per_second=5)], version="2")
+    for pod in "abcdef":
+        serve(pods, (0, 100), [CART], version="1", pod=pod)
+        serve(pods, (100, 200), [broken if pod == "a" else CART], version="2", pod=pod)
+    assert [verdict(one)["verdict"] for one in (pods, incident)] == ["equal", "equal"]
+
+
+def test_no_format_shows_a_pass_for_a_route_that_was_not_compared() -> None:
+    found = verdict(released([*SITE, replace(CART, name="GET /[a](b)", per_second=0.1)], seconds=30, replay=True))
+    reason = "Not compared (no calls in the baseline): GET /[a](b)."
+    assert reason in as_text(found, LIMIT)
+    assert as_markdown(found, LIMIT).startswith("❔")
+    assert f"{reason}`" in as_markdown(found, LIMIT)
+    assert '"GET /[a](b)"><skipped message="no calls in the baseline"' in as_junit(found, LIMIT)
+
+
+def test_each_worse_route_has_a_finding_that_opens_its_line() -> None:
+    traffic = released([plus(CART, FAILING), plus(ORDER, N_PLUS_1), STOCK], seconds=660)
+    querier, counts = traffic.stored()
+    comparer, now_ms = PerCallComparer(querier, counts), traffic.start_ms + 1_320_000
+    [one] = judge_releases(
+        querier, comparer, Releases(querier, None), lambda *_: None, TENANT, "version", now_ms, {}
+    ).values()
+    links = [urlsplit(finding.path) for finding in one.findings]
+    assert {link.path for link in links} == {"/endpoint"}
+    assert [[dict(parse_qsl(link.query)).get(name) for name in ("method", "line", "show")] for link in links] == [
+        ["GET", "/srv/views.py:91", "failed"],
+        ["POST", "/srv/views.py:13", None],
+    ]
+
+
+def test_statistics_agree_with_the_true_durations_of_uneven_pods() -> None:
+    traffic = Traffic()
+    runs = serve(traffic, (0, 200), SITE, pod="a"), serve(traffic, (50, 120), SITE, busy=3, pod="b")
+    found = read_call_stats(traffic.stored()[0], traffic.selection("{}", (0, 200))).value
+    assert len(found) == len(SITE)
+    for key, stats in found.items():
+        true = [*runs[0][key.handler.title], *runs[1][key.handler.title]]
+        assert (stats.calls, stats.duration_ns, stats.failure_rate) == (len(true), pytest.approx(sum(true)), 0)
+        for q in (0.5, 0.95):
+            assert stats.histogram.quantile(q) == pytest.approx(np.quantile(true, q, method="inverted_cdf"), rel=0.04)
