@@ -8,6 +8,7 @@ import atexit
 import os
 import shutil
 import sys
+import sysconfig
 import tempfile
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from setuptools.command.build_py import build_py
 
 #: The files and folders that the server needs at run time, relative to the checkout.
 SERVER = ("manage.py", "ingest", "ring", "templates", "static", "CHANGELOG.md", "requirements.txt")
+#: Free-threaded Python has no stable ABI, so it gets a package without the extension.
+HAS_STABLE_ABI = not sysconfig.get_config_var("Py_GIL_DISABLED")
 
 
 def server_files() -> list[Path]:
@@ -52,7 +55,7 @@ def extensions() -> list[Extension]:
     """Return the profiler's C extension. It uses the stable ABI, and is skipped if there is no compiler."""
     folder = Path("phlareweb", "agent", "native")
     sources = sorted(map(str, folder.glob("*.c")))
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not HAS_STABLE_ABI:
         return []
     native = Extension(
         "phlareweb.agent._native",
@@ -79,7 +82,7 @@ def work_folders() -> dict[str, dict[str, str]]:
 setup(
     cmdclass={"build_py": BuildWithServer},
     ext_modules=extensions(),
-    options={"bdist_wheel": {"py_limited_api": "cp311"}, **work_folders()},
+    options={"bdist_wheel": {"py_limited_api": "cp311"} if HAS_STABLE_ABI else {}, **work_folders()},
     extras_require={
         # For container images and offline machines. Otherwise the first start installs these.
         "server": requirements(),

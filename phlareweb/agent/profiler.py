@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
+from importlib import import_module
 from typing import Any, NoReturn
 
 from phlareweb.agent.calls import Call
@@ -149,7 +150,10 @@ class ProcessProfiler:
         try:
             if "t" in sys.abiflags:  # the import alone would crash
                 raise OSError("free-threaded Python has another ABI")
-            (recorder := self._native_recorder()).start()
+            recorder: Recorder = import_module("phlareweb.agent.native_recorder").NativeRecorder(
+                self._config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
+            )
+            recorder.start()
             return recorder
         except ImportError:
             cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
@@ -160,13 +164,6 @@ class ProcessProfiler:
         recorder.start()
         report_once(f"the profiler's compiled part {cause}: {fallback.LIMITS}")
         return recorder
-
-    def _native_recorder(self) -> Recorder:
-        from phlareweb.agent.native_recorder import NativeRecorder
-
-        return NativeRecorder(
-            self._config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
-        )
 
     def _install_hooks(self, recorder: Recorder) -> None:
         os.register_at_fork(after_in_child=self._after_fork)

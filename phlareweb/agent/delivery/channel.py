@@ -21,7 +21,7 @@ from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Reque
 _SEND_SECONDS = 1.0
 #: Added to each wait for a response, for the uploader to start and to write its report.
 _REPORT_SECONDS = 1.0
-#: Minimum interval between two attempts to start an uploader.
+#: Minimum interval between two starts of an uploader.
 _RESPAWN_SECONDS = 5.0
 
 # Bound early, so that the program's mocks are not called.
@@ -191,7 +191,6 @@ class Channel:
     def _spawn(self) -> None:
         if time.monotonic() < self._next_spawn:
             return
-        self._next_spawn = time.monotonic() + _RESPAWN_SECONDS
         try:
             child = protocol.spawn_uploader(self._uploader.address)
         except OSError as error:
@@ -199,6 +198,7 @@ class Channel:
                 raise
             time.sleep(0.01)  # the process that won is between bind() and listen()
             return
+        self._next_spawn = time.monotonic() + _RESPAWN_SECONDS
         with suppress(ChildProcessError):  # the program may reap all children, or ignore SIGCHLD
             os.waitpid(child, 0)
 

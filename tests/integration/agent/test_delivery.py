@@ -61,7 +61,7 @@ def test_start_returns_false_if_the_uploader_cannot_run(receiver: ProfileReceive
     )
 
     [line] = done.stderr.splitlines()
-    assert (done.stdout, "not profiled" in line) == ("False\n", True)
+    assert (done.stdout, "not profiled" in line, "/no/python" in line) == ("False\n", True, True)
 
 
 @pytest.mark.parametrize(
