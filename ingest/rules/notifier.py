@@ -169,7 +169,9 @@ class TenantNotifiers:
         """Return a notifier for each of the tenant's current receivers, and close those of its former receivers."""
         with self._lock:
             former = self._running.get(tenant, {})
-            self._running[tenant] = {one.name: former.pop(one.name, None) or Notifier(one) for one in receivers}
+            self._running[tenant] = {
+                one.name: former.pop(one.name) if one.name in former else Notifier(one) for one in receivers
+            }
             for notifier in former.values():
                 notifier.close()
             return list(self._running[tenant].values())
