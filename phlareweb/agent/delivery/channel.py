@@ -120,19 +120,19 @@ class Channel:
         """
         return self._request([], Request.STOP if is_stopped else Request.FLUSH, protocol.FLUSH_WAIT_SECONDS)
 
-    def close(self, profiles: Iterable[ProcessProfile] = ()) -> None:
-        """Send the last profiles of an exiting process to the uploader.
+    def close(self) -> None:
+        """Notify the uploader that this process is exiting.
 
         A forked process never waits for the upload. The last process of a program waits for up to
         ``EXIT_WAIT_SECONDS``, because a container stops when that process exits. Ctrl-C ends the wait.
         """
         seconds = protocol.EXIT_WAIT_SECONDS if _getpid() == self._origin_pid else 0
         with suppress(KeyboardInterrupt):
-            self._request(list(profiles), Request.EXIT, seconds)
+            self._request([], Request.EXIT, seconds)
 
     def _request(self, profiles: list[ProcessProfile], request: Request, wait_seconds: float) -> bool:
         """Send a message, and return whether the uploader acknowledged it within ``wait_seconds``."""
-        may_spawn = bool(profiles) or request is not Request.EXIT
+        may_spawn = request is not Request.EXIT
         try:
             with closing(self._send(profiles, request, {}, may_spawn)) as connection, suppress(OSError):
                 return wait_seconds > 0 and _is_acknowledged(connection, wait_seconds)

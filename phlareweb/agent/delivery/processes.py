@@ -60,6 +60,10 @@ class ProcessTable:
         """Iterate over all processes, without checking whether they are still running."""
         return iter(self._by_pid.values())
 
+    def get(self, pid: int) -> ProfiledProcess | None:
+        """Return the process with this pid, if it is in the table."""
+        return self._by_pid.get(pid)
+
     def update(self, message: ProcessMessage, source: SourceRequest) -> ProfiledProcess:
         """Return the sender of ``message``. An unknown sender is added, and gets a process number."""
         service = message.service

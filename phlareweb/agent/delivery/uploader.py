@@ -17,8 +17,11 @@ import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import filterfalse
 
+from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
+from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.escapes import find_escapes
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
@@ -26,6 +29,7 @@ from phlareweb.agent.delivery.outbox import Outbox
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
 from phlareweb.agent.delivery.processes import ProcessTable
 from phlareweb.agent.delivery.procfs import parent_pid, start_time
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, ServerStartingError
 from phlareweb.agent.delivery.reporter import Reporter, RunOptions, RunReporter, say
@@ -100,16 +104,17 @@ class Uploader:
 
     def _record(self, message: ProcessMessage, connection: socket.socket, descriptors: Mapping[str, int]) -> None:
         source = SourceRequest(message.source_loaded_ns, *protocol.peer_ids(connection))
-        if protocol.EVENT_LOG in descriptors:
-            for previous in self._processes:  # before its labels change: the process may have called exec
-                if previous.message.pid == message.pid:
-                    self._outbox.close_log(previous)
+        known = self._processes.get(message.pid)
+        if known and protocol.EVENT_LOG in descriptors:  # before its labels change: the process may have called exec
+            self._outbox.close_log(known)
         process = self._processes.update(message, source)
         if protocol.EVENT_LOG in descriptors:
             process.log = EventLog(descriptors[protocol.EVENT_LOG], message.sampling, self._reporter.notice)
         process.set_rollup(descriptors.get(protocol.ROLLUP))
-        self._outbox.add(process, message.profiles)
-        if message.request in (Request.STOP, Request.EXIT):
+        self._outbox.add(process, list(map(_without_hooks, message.profiles)))
+        if message.request is Request.EXIT and not known:  # it was stopped or never sampled, so it has no gauges
+            self._processes.remove(process)
+        elif message.request in (Request.STOP, Request.EXIT):
             self._outbox.end_process(process)
         if self._run is None and not self._add_owner(message.origin_pid):
             self._add_owner(message.pid)
@@ -192,6 +197,14 @@ class Uploader:
     def _release_waiters(self) -> None:
         while self._waiters:
             self._waiters.pop().close()
+
+
+def _without_hooks(profile: ProcessProfile) -> ProcessProfile:
+    """Remove the profiler's own frames from the fallback's stacks, except as leaves."""
+    samples: Samples = {}
+    for (stack, labels), values in profile.samples.items():
+        add_samples(samples, {((*stack[:1], *filterfalse(is_profiler_frame, stack[1:])), labels): values})
+    return profile._replace(samples=samples)
 
 
 def _close(connection: socket.socket, is_acknowledged: bool) -> None:

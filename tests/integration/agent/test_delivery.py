@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import gzip
 import sys
 import time
 from pathlib import Path
 
 import pytest
 
+from ingest.api.proto import push_pb2
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
@@ -73,6 +75,16 @@ def test_a_configured_release_precedes_a_detected_one(
     receiver.profile(python("work('one')"), *options, DD_VERSION="7")
 
     assert {(one.labels["release"], one.labels["version"]) for one in receiver.samples} == {(version, version)}
+
+
+def test_a_detected_release_does_not_hide_a_label_of_the_program() -> None:
+    code = "agent.start(); agent.labelled(version='own')(work)('one'); assert agent.flush()"
+    with serving(ScriptedResponse(200)) as server:
+        run(python(code), PHLARE_AGENT_URL=server.url, DD_VERSION="7")
+
+    series = [one for _, _, body in server.requests for one in push_pb2.PushRequest.FromString(body).series]
+    labelled = [one for one in series if b"\x03own" in gzip.decompress(one.samples[0].raw_profile)]
+    assert {label.name for one in labelled for label in one.labels} & {"release", "version"} == {"release"}
 
 
 def test_pages_that_forks_share_count_once(receiver: ProfileReceiver) -> None:
@@ -143,7 +155,7 @@ def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path
     assert server.requests[0][2] in [body for _, _, body in server.requests[attempts:]]
 
 
-def test_the_program_s_wall_clock_does_not_affect_timestamps(receiver: ProfileReceiver, tmp_path: Path) -> None:
+def test_the_wall_clock_of_the_program_does_not_affect_timestamps(receiver: ProfileReceiver, tmp_path: Path) -> None:
     ahead, began_ns = [f"{name}={value}" for name, value in wrong_clock(tmp_path, 3600).items()], time.time_ns()
 
     receiver.profile(["env", *ahead, *python("work('one'); assert agent.flush()")])

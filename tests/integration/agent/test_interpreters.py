@@ -87,6 +87,17 @@ def test_the_fallback_does_not_disturb_the_program(profile: Profile, name: str) 
     assert profile("no-compiler", "undisturbed.py", name).stdout == ""
 
 
+def test_the_native_recorder_runs_no_finalizer_and_no_mock(profile: Profile) -> None:
+    assert profile("default", "undisturbed.py", "finalizers_and_mocks").stdout == ""
+
+
+def test_threads_are_profiled_where_no_timer_can_be_created(receiver: ProfileReceiver) -> None:
+    done = receiver.profile(["prlimit", "--sigpending=0", sys.executable, "three_workers.py", "threads"])
+
+    seconds = json.loads(done.stdout)["encode"]
+    wait_for(lambda: receiver.cpu_seconds("encode", step="encode") > 0.7 * seconds, 30, "the CPU time arrives")
+
+
 def test_the_fallback_does_not_blame_a_wait_for_short_work(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("no-compiler", "known_costs.py", "short_threads", "0.5")
     wait_for(lambda: receiver.cpu_seconds() >= 0.5, 30, "all CPU time arrives")
