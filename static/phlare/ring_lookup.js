@@ -85,7 +85,7 @@ function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rej
 }
 
 const shardTerms = ({ tenant: whose, size, members, reasons }) => [
-  [$('tenant') ? `Shard of ${whose}` : 'Shard', size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters'], ['Reason', reasons.join(' ')],
+  [$('lookup-tenant').parentNode.hidden ? 'Shard' : `Shard of ${whose}`, size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters'], ['Reason', reasons.join(' ')],
 ];
 
 async function suggestTenants() {

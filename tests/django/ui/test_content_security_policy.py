@@ -25,6 +25,7 @@ PAGES = [
     "/endpoint",
     "/libraries",
     "/alerts",
+    "/tokens",
     "/diff",
     "/upload",
     "/inbox",
