@@ -16,6 +16,7 @@
 
 #define POLL_NS MILLISECOND
 #define THREADS_PER_POLL 8 /* more active threads stretch the interval, which bounds the cost */
+#define POLLS_PER_SAMPLE 3 /* of the full set: a sample costs twice as much as a poll */
 #define POLLING_NS (250 * MILLISECOND)
 /* The clocks also differ by chance, because ticks are only samples. Polling starts when the ticks have missed this
  * share of a thread's CPU time and this many ticks more (a CUSUM test). */
@@ -74,13 +75,15 @@ static void sample_recent_work(struct thread *thread, int64_t weight_ns) {
 }
 
 int64_t poll_missed_threads(int64_t now, bool may_be_crowded) {
+    static unsigned polls;
     int active = 0;
+    bool takes_samples = ++polls % POLLS_PER_SAMPLE == 0;
     samples_twice = now < twice_until;
     FOR_EACH_THREAD(thread) {
         if (!thread->state || now - thread->active_at > POLLING_NS) continue;
         active++;
         if (now < polling_until) update_cpu_clock(thread, now);
-        if (samples_twice) sample_recent_work(thread, interval_ns);
+        if (samples_twice && takes_samples) sample_recent_work(thread, POLLS_PER_SAMPLE * interval_ns);
         if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now, may_be_crowded);
         if (now < polling_until) sample_missed_time(thread);
     }

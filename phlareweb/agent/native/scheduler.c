@@ -13,8 +13,9 @@
 
 #include <pthread.h>
 
-/* Wall time is sampled less often where it would use more than this share of a core. */
-#define MAX_CPU_SHARE 0.0015
+/* Wall time is sampled less often where it would use more than this share of a core, in a busy or an idle process. */
+#define BUSY_CPU_SHARE 0.0015
+#define IDLE_CPU_SHARE 0.006
 #define MAX_PAUSE_NS (250 * MILLISECOND)
 #define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
 #define WINDOW_NS (500 * MILLISECOND)
@@ -34,7 +35,7 @@ struct window {
 
 static struct {
     int64_t period_ns, pause_ns; /* between two cycles: as configured, and as affordable */
-    int64_t interval_start, scanned_at_ns;
+    int64_t cycle_at, interval_start, scanned_at_ns;
     struct window window;
     double utilization;
     uint64_t bytes_read;
@@ -57,7 +58,8 @@ static void adapt_rates(int64_t now) {
     if (is_in_step_with_ticks(ended.start, now, cpu_ns, next.sleeps - ended.sleeps))
         sample_twice_until(now + Py_MIN(POLLING_PER_CPU_TIME * cpu_ns, WINDOW_NS + MAX_PAUSE_NS));
     log_unlock();
-    int64_t affordable_ns = (int64_t)((double)ended.cycles_ns / (double)ended.cycles / MAX_CPU_SHARE);
+    double share = IDLE_CPU_SHARE - (IDLE_CPU_SHARE - BUSY_CPU_SHARE) * Py_MIN(state.utilization, 1.0);
+    int64_t affordable_ns = (int64_t)((double)ended.cycles_ns / (double)ended.cycles / share);
     state.pause_ns = Py_MAX(state.period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));
 }
 
@@ -88,7 +90,8 @@ static void run_cycle(int64_t now) {
     keep_timer_signal(0);
     int64_t unexplained_ns = update_cpu_clocks(now);
     log_unlock();
-    sample_wall_time(now);
+    sample_wall_time(state.cycle_at, now);
+    state.cycle_at = now;
     state.window.cycles++;
     state.window.cycles_ns += read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns;
     if (unexplained_ns - state.scanned_at_ns > UNEXPLAINED_BEFORE_SCAN_NS) {
@@ -112,7 +115,7 @@ static void *sample_until_stopped(void *unused) {
     pthread_setname_np(pthread_self(), "phlare-sampler");
     register_this_thread(true);
     int64_t now = read_clock(CLOCK_MONOTONIC), cycle_due = now + jittered(state.pause_ns), threads_due = now;
-    state.window = open_window(state.interval_start = now);
+    state.window = open_window(now);
     start_polling(now);
     for (int64_t due = now; sleep_unless_stopped(&sampling_thread, due - now);) {
         now = read_clock(CLOCK_MONOTONIC);
@@ -131,6 +134,7 @@ static void *sample_until_stopped(void *unused) {
 bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {
     memset(&state, 0, sizeof state);
     state.period_ns = state.pause_ns = Py_MIN(wall_period_ns, INTERVAL_NS);
+    state.cycle_at = state.interval_start = read_clock(CLOCK_MONOTONIC);
     state.on_abandoned = on_abandoned;
     return start_hidden_thread(&sampling_thread, sample_until_stopped);
 }

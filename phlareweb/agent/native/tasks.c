@@ -13,7 +13,7 @@
 
 /* One cycle samples about this many tasks at most, and these represent the others. */
 #define MAX_TASKS 50
-#define MAX_CPU_SHARE 0.001
+#define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define MAX_BUSY_CALLS 512
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };

@@ -41,7 +41,7 @@ static struct thread *add_thread(pid_t tid) {
         if (thread_slots == MAX_THREADS) return NULL;
         thread = &threads[thread_slots++];
     }
-    *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .wall.at = now, .stride = 1};
+    *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .stride = 1};
     start_cpu_timer(thread);
     return thread;
 }

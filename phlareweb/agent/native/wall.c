@@ -6,9 +6,11 @@
 
 #define ATTEMPTS 3
 
-static void sample_thread(struct thread *thread, int64_t now) {
+static void sample_thread(struct thread *thread, int64_t previous_cycle, int64_t now) {
     struct wall_sample *last = &thread->wall;
-    int64_t elapsed_ns = Py_MAX(now - last->at, 0);
+    /* A new thread's sample has the full weight, because it also represents the threads that no cycle finds. */
+    if (!last->at) last->at = previous_cycle;
+    int64_t elapsed_ns = now - last->at;
     if (last->is_logged && last->cpu_ns == thread->cpu_ns) { /* a thread that has not run still has the same stack */
         last->at = now;
         last->repeated_ns += elapsed_ns;
@@ -33,11 +35,11 @@ static void sample_thread(struct thread *thread, int64_t now) {
     *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .is_logged = true, .has_call = event->call.id};
 }
 
-void sample_wall_time(int64_t now) {
+void sample_wall_time(int64_t previous_cycle, int64_t now) {
     /* Requests need the lock too, so it is released after each thread. */
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
         log_lock();
-        if (thread->tid && thread->state && !thread->is_profiler) sample_thread(thread, now);
+        if (thread->tid && thread->state && !thread->is_profiler) sample_thread(thread, previous_cycle, now);
         log_unlock();
     }
 }

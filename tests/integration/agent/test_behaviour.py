@@ -28,6 +28,8 @@ PROGRAMS = {
     "inherit_ignored_signals": (0, "alive"),
     "write_to_closed_pipe": (-13, ""),
     "inspect_process": (0, "['MainThread']"),
+    "inspect_sigterm_in_c": (0, "True"),
+    "wait_with_garbage_and_mocks": (0, "True"),
     "use_own_signals": (0, "[27]"),
     "wait_for_blocked_signal": (0, "15"),
     "sleep_in_c": (0, "{0}"),

@@ -1,6 +1,9 @@
 """Programs whose output and exit status must be the same with and without the profiler: ``behaviour.py NAME``."""
 
+import asyncio
+import builtins
 import ctypes
+import gc
 import http.server
 import multiprocessing
 import os
@@ -77,6 +80,36 @@ def inspect_process():
     thread = threading.Thread(target=lambda: print([frame.name for frame in traceback.extract_stack()]))
     thread.start()
     thread.join()
+
+
+def inspect_sigterm_in_c():
+    """ncurses and SDL install their clean-up only if SIGTERM has its default action."""
+    print("default:", ctypes.CDLL(None).signal(signal.SIGTERM, 0) == 0)
+
+
+def wait_with_garbage_and_mocks():
+    """Any allocation in another thread would run the finalizer there."""
+
+    class Window:
+        def __del__(self):
+            threads.add(threading.get_ident())
+
+    async def wait():
+        idle = asyncio.create_task(asyncio.Event().wait())
+        await asyncio.sleep(0)
+        builtins.open = os.urandom = lambda *_arguments: threads.add(threading.get_ident())
+        gc.callbacks.append(lambda *_arguments: threads.add(threading.get_ident()))
+        window = Window()
+        window.itself = window
+        del window
+        gc.set_threshold(1)
+        time.sleep(1.5)  # longer than any period of the profiler
+        gc.collect()
+        idle.cancel()
+
+    threads = set()
+    asyncio.run(wait())
+    print("only this thread:", threads == {threading.get_ident()})
 
 
 def use_own_signals():

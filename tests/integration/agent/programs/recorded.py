@@ -1,0 +1,131 @@
+"""Programs for what only the C extension records: ``recorded.py NAME``."""
+
+import asyncio
+import contextlib
+import itertools
+import os
+import signal
+import sys
+import threading
+import time
+
+from resources import compute
+
+from phlareweb import agent
+
+WAIT_SECONDS, TEXT_BYTES, CALLS = 2.5, 9_000_000, 1000
+kept = []
+
+
+def descend(depth):
+    return descend(depth - 1) if depth else compute(0.1)
+
+
+def deep_stack():
+    descend(400)
+
+
+async def in_generator():
+    yield await asyncio.sleep(WAIT_SECONDS)
+
+
+@contextlib.asynccontextmanager
+async def in_context_manager():
+    yield await asyncio.sleep(WAIT_SECONDS)
+
+
+async def in_awaitable():
+    await asyncio.sleep(WAIT_SECONDS)
+
+
+class Query:
+    def __await__(self):
+        return in_awaitable().__await__()
+
+
+async def stream():
+    async for _ in in_generator():
+        pass
+
+
+async def save():
+    async with in_context_manager():
+        pass
+
+
+async def load():
+    await Query()
+
+
+async def rename_itself():
+    asyncio.current_task().set_name("import-17")
+    compute(0.1)
+
+
+async def get_renamed():
+    compute(0.1)
+
+
+async def run_tasks():
+    await asyncio.create_task(rename_itself())
+    (task := asyncio.create_task(get_renamed())).set_name("export")
+    await task
+    with agent.call("all"):
+        await asyncio.gather(stream(), save(), load())
+
+
+def tasks():
+    asyncio.run(run_tasks())
+
+
+def greenlets():
+    import gevent
+
+    def pause():
+        gevent.sleep(WAIT_SECONDS)
+
+    gevent.spawn(pause).join()
+
+
+def append():
+    text = ""
+    for part in itertools.repeat("x" * 100, TEXT_BYTES // 100):
+        text += part
+    kept.append(text)
+
+
+def churn():
+    for _ in range(100_000):
+        bytes(300_000)
+
+
+def memory():
+    append()
+    churn()
+
+
+def locks():
+    guard = threading.Lock()
+    Query.cache_lock = threading.RLock()
+    with guard, Query.cache_lock:
+        time.sleep(0.02)
+
+
+def killed():
+    for _ in range(CALLS):
+        with agent.call("job"):
+            pass
+    compute(0.3)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def serve_until_input():
+    reader = threading.Thread(target=sys.stdin.read)
+    reader.start()
+    while reader.is_alive():
+        compute(0.002)
+        reader.join(0.1)
+
+
+if __name__ == "__main__":
+    globals()[sys.argv[1]]()

@@ -1,0 +1,143 @@
+"""What the C extension records. These tests run it under AddressSanitizer and UndefinedBehaviorSanitizer."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import sysconfig
+from collections.abc import Callable
+
+import psutil
+import pytest
+
+from phlareweb.agent.schemas import MAX_FRAMES
+from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
+from tests.integration.agent.test_interpreters import interpreter
+from tests.support.cluster.cluster import ROOT, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]
+
+#: As in ``recorded.py``.
+WAIT_SECONDS, TEXT_BYTES, CALLS = 2.5, 9_000_000, 1000
+STRESS_SEED, STRESS_STEPS = (os.environ.get("PHLARE_STRESS") or "1 300").split()
+
+Profile = Callable[..., str]
+
+
+@pytest.fixture(scope="module")
+def sanitized(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    """Build a copy of the package, and return the command prefix that makes a profiled program use it."""
+    root = tmp_path_factory.mktemp("sanitized")
+    agent = shutil.copytree(ROOT / "phlareweb", root / "phlareweb") / "agent"
+    flags = (
+        "-shared -fPIC -fvisibility=hidden -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover"
+    )
+    sources = [f"-I{sysconfig.get_path('include')}", *agent.glob("native/*.c")]
+    subprocess.run(["gcc", *flags.split(), *sources, "-o", agent / "_native.abi3.so"], check=True)
+    runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
+    variables = [f"LD_PRELOAD={runtime}", "ASAN_OPTIONS=detect_leaks=0", "PYTHONMALLOC=malloc"]
+    return ["env", *variables, f"PYTHONPATH={agent / 'injected'}:{root}"]
+
+
+@pytest.fixture
+def profile(receiver: ProfileReceiver, sanitized: list[str]) -> Profile:
+    def run_program(*arguments: str, python: str = "", status: int = 0, **variables: str) -> str:
+        command = [*sanitized, interpreter(python) if python else sys.executable, *arguments]
+        done = run([*receiver.phlare_run(), *command], **variables)
+        assert done.returncode == status, done.stderr
+        assert not any(text in done.stderr for text in ("Sanitizer", "Error", "dropped", "compiled part")), done.stderr
+        return done.stdout
+
+    return run_program
+
+
+@pytest.mark.parametrize("python", ["", "3.14"])
+def test_counts_are_exact_despite_forks_thread_churn_generated_code_and_exits(
+    receiver: ProfileReceiver, profile: Profile, python: str
+) -> None:
+    settings = {"PHLARE_AGENT_MEMORY": "1", "PHLARE_AGENT_SAMPLE_RATE": "1000", "PHLARE_AGENT_STALL_MS": "10"}
+
+    calls, queries = json.loads(profile("stress.py", STRESS_SEED, STRESS_STEPS, python=python, **settings))
+
+    wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, 60, "the counts arrive")
+    assert (receiver.total("calls"), receiver.total("queries")) == (calls, queries)
+
+
+def test_a_cut_stack_has_a_marker_and_its_root(receiver: ProfileReceiver, profile: Profile) -> None:
+    code = "import recorded; recorded.deep_stack(); from phlareweb.agent import _native; print(_native.__file__)"
+
+    assert "sanitized" in profile("-c", code)
+
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0, 30, "the CPU time arrives")
+    for one in receiver.select("cpu", "compute"):
+        assert one.functions[-3:] == ("descend", "deep_stack", "<module>")
+        assert (one.functions.count("[truncated]"), len(one.functions)) == (1, MAX_FRAMES)
+
+
+@pytest.mark.parametrize("python", ["", "3.12", "3.14"])
+def test_tasks_have_their_latest_name_and_share_the_wall_time_of_their_call(
+    receiver: ProfileReceiver, profile: Profile, python: str
+) -> None:
+    profile("recorded.py", "tasks", python=python)
+    wait_for(lambda: receiver.total("calls") == 1, 30, "the call arrives")
+
+    assert receiver.cpu_seconds("rename_itself", task="import-_") > 0.02
+    assert receiver.cpu_seconds("get_renamed", task="export") > 0.02
+    duration_ns = receiver.total("duration", __name__="calls")
+    assert receiver.total("wall", task="all") == receiver.total("wall", __name__="call_samples") == duration_ns
+    for function in ("in_generator", "in_context_manager", "in_awaitable"):
+        assert receiver.total("wall", function, task="all") == pytest.approx(duration_ns / 3, rel=0.3), function
+
+
+def test_a_suspended_greenlet_has_wall_time(receiver: ProfileReceiver) -> None:
+    # Without sanitizers, which reject the stack copies that greenlet makes.
+    receiver.profile([sys.executable, "recorded.py", "greenlets"])
+
+    wait_for(lambda: receiver.total("wall", "pause", task="Greenlet-_") > 0.5e9 * WAIT_SECONDS, 30, "the wait arrives")
+
+
+def test_a_growing_string_counts_once_and_rapid_allocations_are_estimated(receiver: ProfileReceiver) -> None:
+    # Without sanitizers, whose realloc always copies.
+    receiver.profile([sys.executable, "recorded.py", "memory"], "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
+    wait_for(lambda: receiver.total("alloc_space", "churn") > 27e9, 30, "the allocations arrive")
+
+    assert receiver.total("alloc_space", "churn") == pytest.approx(30e9, rel=0.1)
+    assert receiver.total("alloc_space", "append") == pytest.approx(TEXT_BYTES, rel=0.25)
+    assert max(one.value for one in receiver.select("inuse_space", "append")) == pytest.approx(TEXT_BYTES, rel=0.25)
+
+
+@pytest.mark.parametrize("python", ["", "3.14"])
+def test_locks_can_be_named_after_their_creation(receiver: ProfileReceiver, profile: Profile, python: str) -> None:
+    profile("recorded.py", "locks", python=python, PHLARE_AGENT_LOCK_LABEL="creation")
+    wait_for(lambda: len(receiver.select("hold", "locks")) == 2, 30, "both holds arrive")
+
+    line = (PROGRAMS / "recorded.py").read_text("utf-8").splitlines().index("    guard = threading.Lock()") + 1
+    names = {one.labels["lock"] for one in receiver.select("hold", "locks")}
+    assert names == {f"recorded.py:{line}:guard", f"recorded.py:{line + 1}:cache_lock"}
+
+
+def test_a_killed_process_loses_neither_calls_nor_samples(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("recorded.py", "killed", status=-signal.SIGKILL)
+
+    wait_for(lambda: receiver.total("calls") == CALLS, 30, "all calls arrive")
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, 30, "the last samples arrive")
+
+
+def test_a_killed_uploader_is_replaced(receiver: ProfileReceiver, sanitized: list[str]) -> None:
+    command = [*receiver.phlare_run(), *sanitized, sys.executable, "recorded.py", "serve_until_input"]
+    with subprocess.Popen(command, cwd=PROGRAMS, env=environment(), stdin=subprocess.PIPE) as program:
+        wait_for(lambda: bool(receiver.samples), 60, "the first upload")
+        [uploader] = [
+            one
+            for one in psutil.process_iter(["cmdline"])
+            if f'"pid": {program.pid},' in "".join(one.info["cmdline"] or ())
+        ]
+        uploader.kill()
+        before = receiver.cpu_seconds("compute", thread="MainThread")
+
+        wait_for(lambda: receiver.cpu_seconds("compute", thread="MainThread") > before, 60, "uploads resume")
+    assert program.returncode == 0
