@@ -89,3 +89,6 @@ for role in worker beat web; do
     echo "== $role"
     roll "$role"
 done
+
+echo "== storage formats"
+kube exec deployment/worker -- python manage.py migrate --finish-upgrade

@@ -13,9 +13,9 @@ import pyarrow.parquet as pq
 import xxhash
 
 from ingest.storage.block.errors import BlockDamagedError
+from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.reader import read_meta
-from ingest.storage.block.writer import footer_checksum
 
 
 def checksum(path: Path) -> str:

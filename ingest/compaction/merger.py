@@ -43,7 +43,9 @@ class BlockMerger:
     ) -> list[BlockMeta]:
         """Write deduplicated blocks from the sources, see :class:`ingest.compaction.ports.Merger`."""
         blocks = [Block.open(source.folder) for source in sources]
-        rule_for = periods_of(self._limits_of(sources[0].meta.tenant)).selector_for
-        # Metric blocks have no roll-ups, so their duplicates are never looked up.
-        compact = partial(self._compact, duplicates=duplicates) if len(duplicates) else self._compact
-        return list(compact(blocks, window_ns, scratch, self._new_ulid, rule_for=rule_for, deletions=deletions))
+        periods = periods_of(self._limits_of(sources[0].meta.tenant))
+        compact = partial(self._compact, rule_for=periods.selector_for, deletions=deletions)
+        if not sources[0].meta.is_of_samples:  # metrics have neither roll-ups nor sample labels
+            names = {matcher.name for rule in periods.rules for matcher in rule.matchers}
+            compact = partial(compact, duplicates=duplicates, rule_labels=names)
+        return list(compact(blocks, window_ns, scratch, self._new_ulid))

@@ -44,6 +44,9 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
 #: An hour with this many fresh blocks is compacted before it ends.
 MANY = 20
+#: An hourly block of this size joins no further job of its hour. A busy hour is split into several such blocks anyway,
+#: and each job would rewrite all of them.
+LARGE_BYTES = 32 << 20
 #: How long hourly blocks are left alone after their day ends, because most queries cover the last few days.
 HOURS_STAY_NS = 2 * NS_PER_DAY
 #: Maximum input for a daily block. This bounds the wasted reads of a query for a single hour.
@@ -233,7 +236,8 @@ def _sources(
         size_bytes += block.size_bytes
     if not chosen:
         return []
-    chosen += _joining([block for block in inside if block.level == level], size_bytes, job_bytes)
+    done = [block for block in inside if block.level == level and (level > 2 or block.size_bytes < LARGE_BYTES)]
+    chosen += _joining(done, size_bytes, job_bytes)
     is_worth_it = len(chosen) > 1 or chosen[0].level == 1
     return chosen if is_worth_it else []
 

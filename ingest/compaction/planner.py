@@ -33,7 +33,7 @@ class Planner:
         for tenant, touched in self._catalogue.to_rewrite().items():
             self._catalogue.add(tenant, plan_rewrites(touched, self._bounds))
         for tenant, (stale, busy) in self._catalogue.to_rebuild().items():
-            self._catalogue.add(tenant, plan_rebuilds(stale, busy, self._bounds))
+            self._catalogue.add(tenant, plan_rebuilds(stale, busy, now_ns, self._bounds))
         return self.next()
 
     def resume(self) -> Sequence[int]:

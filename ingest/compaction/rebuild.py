@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from ingest.compaction.plan import MAX_SOURCES, WINDOW_NS, CompactionCandidate, PlanLimits, PlannedJob
+from ingest.compaction.plan import LARGE_BYTES, MAX_SOURCES, WINDOW_NS, CompactionCandidate, PlanLimits, PlannedJob
 
 #: Maximum rebuilds planned at a time per tenant, so that an upgrade does not delay the compaction of new blocks.
 MAX_REBUILDS: Final = 4
@@ -27,12 +27,15 @@ class RolledUpBlock:
     committed_ms: int  #: the same for all outputs of one job
 
 
-def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: PlanLimits) -> list[PlannedJob]:
+def plan_rebuilds(
+    stale: Iterable[RolledUpBlock], busy: Collection[str], now_ns: int, bounds: PlanLimits
+) -> list[PlannedJob]:
     """Return rebuild jobs, starting with the oldest blocks because retention will delete them first.
 
     ``busy`` holds the blocks that are already in a job.
     """
     due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
+    due = [sources for sources in due if not _is_growing(sources, now_ns - bounds.settle_ns)]
     planned = []
     for sources in due[: min(MAX_REBUILDS, bounds.jobs)]:
         ulids = tuple(sorted(block.ulid for block in sources))
@@ -41,6 +44,12 @@ def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds:
             start_ns = sources[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
             planned.append(PlannedJob(level, start_ns, ulids, sum(block.size_bytes for block in sources)))
     return planned
+
+
+def _is_growing(blocks: list[CompactionCandidate], settled_ns: int) -> bool:
+    """Return whether these are large blocks of an hour that still gets more, each of which would repeat the rebuild."""
+    is_open = max(block.max_time_ns for block in blocks) // WINDOW_NS[2] >= settled_ns // WINDOW_NS[2]
+    return is_open and sum(block.size_bytes for block in blocks) >= LARGE_BYTES
 
 
 def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock]]:

@@ -17,13 +17,19 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component
+from ingest.storage.rollups.calls import write_calls
 from ingest.storage.rollups.costs import write_costs
 from ingest.storage.rollups.flamegraphs import write_flamegraphs
 from ingest.storage.rollups.functions import write_functions
-from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.schema import CALLS_1H, COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.write_options import has_gauges
 
-_WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegraphs, COSTS: write_costs}
+_WRITERS: Final = {
+    FUNCTIONS_1H: write_functions,
+    FLAMEGRAPHS_1H: write_flamegraphs,
+    COSTS: write_costs,
+    CALLS_1H: write_calls,
+}
 
 
 def rollups_folder(tenant: str) -> str:

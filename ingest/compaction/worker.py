@@ -243,7 +243,9 @@ def check_outputs(
     rows = [_rows(block) for block in sources]
     found = sum(map(_rows, outputs))
     least = 0 if claim.deletions else max(rows, default=0) - duplicates
-    if not least <= found <= sum(rows):
+    # A retention rule may turn sample groups into rows of their own.
+    most = sum(rows) + sum(block.stats.samples for block in sources if block.has_label_sets)
+    if not least <= found <= most:
         raise InvalidOutputError(f"the output has {found} rows, but its sources have {rows}")
     if _span(sources) != _span(outputs) and not (claim.deletions or duplicates):
         raise InvalidOutputError(

@@ -1,6 +1,6 @@
 """The distributor of profiles: validates a push and waits until a quorum of ingesters has stored it.
 
-Each profile is decoded, validated, normalised and split by sample labels (:mod:`ingest.profiles.fast_path`, or
+Each profile is decoded, validated, normalised and grouped by sample labels (:mod:`ingest.profiles.fast_path`, or
 :mod:`ingest.profiles.prepare` as the slow path). The resulting series are placed on the ring and encoded as one record
 per replica set. An invalid profile does not affect the other profiles.
 
@@ -38,12 +38,13 @@ from ingest.profiles.labels.labels import (
     byte_length,
     prepare_series_labels,
 )
+from ingest.profiles.labels.sample_labels import LabelSet
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import claimed_bytes as claimed_size
 from ingest.profiles.prepare import PreparedGroup, PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
-from ingest.profiles.record.identity import id_text
+from ingest.profiles.record.identity import group_id_texts, id_text
 from ingest.profiles.stacks.columns import Labels
 from ring.core.quorum import QuorumOutcome
 
@@ -141,6 +142,7 @@ class Distributor:
         elections: HATracker | None = None,
         hash_seed: int = 0,
         totals: DeltaTotals | None = None,
+        label_sets_from_ns: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create the distributor.
 
@@ -149,6 +151,7 @@ class Distributor:
 
         Without ``rates`` and ``series``, the limits shared between distributors are not enforced. Without
         ``elections``, HA replicas of Prometheus are stored separately. Without ``totals``, delta metrics are rejected.
+        For ``label_sets_from_ns``, see :func:`~ingest.profiles.prepare.prepare_message`.
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._batched: set[_Job] = set()  # waiting to be prepared, or for acks
@@ -161,6 +164,7 @@ class Distributor:
         self._now_ns = now_ns
         self._deadline_seconds = deadline_seconds
         self._admission = admission
+        self._label_sets_from_ns = label_sets_from_ns
         self._rates = rates
         self._series = series
         #: Stores samples of metrics, within the same limits.
@@ -349,7 +353,8 @@ class Distributor:
                 if isinstance(data, Rejection) and budget.remaining_bytes(limits.max_decompression_ratio) < 0:
                     job.reject(_over_budget(budget, limits))
                     return
-                item = _read(ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), data, known, now_ns)
+                blank = ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw))
+                item = _read(blank, data, known, now_ns, self._label_sets_from_ns())
                 remaining_bytes -= item.result.raw_bytes
                 if remaining_bytes < 0:
                     job.reject(_too_many_bytes(limits))
@@ -422,15 +427,17 @@ def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[Rep
     return by_set.items()
 
 
-def _read(blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_ns: int) -> _Item:
+def _read(
+    blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_ns: int, label_sets_from_ns: int
+) -> _Item:
     """Decode one decompressed profile, by the fast path if possible."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
         return _Item(_rejected(blank, labels))
     if isinstance(data, Rejection):
         return _Item(_rejected(blank, about_series(data, labels)))
-    direct = known.reader and known.reader.read(data, now_ns)
-    prepared = direct or prepare_message(data, known.tenant, labels, limits, now_ns)
+    direct = known.reader and known.reader.read(data, now_ns, label_sets_from_ns)
+    prepared = direct or prepare_message(data, known.tenant, labels, limits, now_ns, label_sets_from_ns)
     if isinstance(prepared, Rejection):
         return _Item(_rejected(blank, about_series(prepared, labels)))
     return _placeable(blank, prepared)
@@ -448,7 +455,7 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
         Outcome.STORED,
         None,
         f"The text {prepared.damaged_text[:100]!r} is not UTF-8." if prepared.damaged_text else "",
-        *_stored(groups),
+        *_stored(groups, prepared.label_sets),
         prepared.raw_bytes,
         prepared.time_ns,
         prepared.language,
@@ -464,10 +471,14 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
     return _Item(result, prepared, list(map(_PLACEMENT, groups))) if groups else _Item(result)
 
 
-def _stored(groups: Sequence[FastPathGroup | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
-    """Return the profile ids of the groups, the total number of samples, and the total number of series."""
-    series = len(groups) * len(groups[0].sample_types) if groups else 0
-    return tuple(map(id_text, map(_ID, groups))), sum(map(_SAMPLES, groups)), series
+def _stored(
+    groups: Sequence[FastPathGroup | PreparedGroup], label_sets: Sequence[LabelSet]
+) -> tuple[tuple[str, ...], int, int]:
+    """Return the profile ids of the groups, their number of samples, and the number of series that queries see."""
+    if not groups:
+        return (), 0, 0
+    ids = group_id_texts(groups[0].profile_id, label_sets) if label_sets else tuple(map(id_text, map(_ID, groups)))
+    return ids, sum(map(_SAMPLES, groups)), len(ids) * len(groups[0].sample_types)
 
 
 def _leave_out(item: _Item, rejections: Mapping[int, Rejection]) -> None:
@@ -501,7 +512,7 @@ def _settle(item: _Item) -> ItemResult:
     and the rejected writes are merely rejected again.
     """
     parts = item.parts
-    if not parts:
+    if not parts or item.prepared is None:
         return item.result
     rejections: AckCode | None = None
     stored: list[FastPathGroup | PreparedGroup] = []
@@ -517,11 +528,11 @@ def _settle(item: _Item) -> ItemResult:
                 message = "A quorum of ingesters did not confirm the profile in time."
                 return _failed(item.result, Reason.DEADLINE, message)
     result = item.result
-    if len(stored) == len(result.profile_ids) and rejections is None:
+    if result.outcome is Outcome.STORED and rejections is None:
         return result
     if rejections is not None and result.outcome is Outcome.STORED:
         result = _rejected(result, Rejection(REASON_OF_CODE[rejections], _MESSAGE_OF_CODE[rejections]))
-    ids, samples, series = _stored(stored)
+    ids, samples, series = _stored(stored, item.prepared.label_sets)
     return result._replace(profile_ids=ids, samples=samples, series_count=series)
 
 
@@ -556,8 +567,8 @@ def _without_ids(result: ItemResult) -> ItemResult:
 
 
 #: Maximum number of cached series across all tenants, at about 4 kB each. The cache is cleared when it exceeds the
-#: limit.
-MAX_SERIES = 4096
+#: limit. A profiled Python process needs about ten entries.
+MAX_SERIES = 16_384
 
 
 @dataclass(slots=True)

@@ -5,7 +5,7 @@ from ingest.models.alertmanager import AlertmanagerRecord
 from ingest.models.attention import AttentionRecord, PutAsideRecord
 from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, RollupRecord
 from ingest.models.debuginfo import DebugFileRecord
-from ingest.models.installation import InstallationRecord
+from ingest.models.installation import InstallationRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
 from ingest.models.reports import WeeklyReportRecord
@@ -31,6 +31,7 @@ __all__ = [
     "RollupRecord",
     "RuleGroup",
     "SilenceRecord",
+    "StorageFormatRecord",
     "Tenant",
     "TenantChange",
     "TenantReceiver",

@@ -22,3 +22,13 @@ class InstallationRecord(models.Model):
 
     def __str__(self) -> str:
         return f"database {self.database_id}"
+
+
+class StorageFormatRecord(models.Model):
+    """A storage format that all processes can read. See :mod:`ingest.adapters.catalogue.storage_format`."""
+
+    name = models.CharField(max_length=32, primary_key=True)
+    from_ns = models.BigIntegerField(help_text="Profiles with this timestamp or a later one use the format.")
+
+    def __str__(self) -> str:
+        return f"format {self.name}"

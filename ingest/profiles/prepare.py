@@ -24,6 +24,7 @@ from ingest.profiles.labels.labels import (
 from ingest.profiles.labels.profile_type import is_gauge_type
 from ingest.profiles.labels.relabel import RelabelRule, relabel
 from ingest.profiles.labels.relabel_text import relabeling_of
+from ingest.profiles.labels.sample_labels import LabelSet, label_sets_within
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.go import without_type_parameters
@@ -33,7 +34,7 @@ from ingest.profiles.pprof.normalize import NormalizedProfile, merge_rows, norma
 from ingest.profiles.pprof.source import with_source
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.record.identity import profile_id_in, series_digest
+from ingest.profiles.record.identity import labelled_profile_id, profile_id_in, series_digest
 from ingest.profiles.record.record import encode_record
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
@@ -45,6 +46,8 @@ _NO_SPANS = np.zeros(0, np.uint64)
 #: and tasks in every profile.
 _MAX_KNOWN_SETS, _MAX_KNOWN_CHARS = 8192, 1024
 
+#: A value of ``label_sets_from_ns`` with which sample labels always become series, as they did up to version 0.8.
+NEVER_NS = 2**63
 #: Key in ``dropped`` for relabelling. Its value is the number of dropped groups, or 1 if no sample type was left.
 DROPPED_BY_RULES = Reason.DROPPED_BY_RELABEL_RULES.value
 
@@ -74,10 +77,11 @@ class PreparedProfile:
     rejected_groups: tuple[Rejection, ...] = field(default=())  #: invalid label sets; the other groups are stored
     suspects: tuple[Suspect, ...] = ()  #: likely mistakes that do not cause a rejection
     damaged_text: str = ""  #: the first string that was not valid UTF-8, after repair
+    label_sets: tuple[LabelSet, ...] = ()  #: one per group if the groups are stored as one profile of the sender
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[ProfileGroup]) -> bytes:
         """Encode ``groups`` as a push record."""
-        return encode_record(tenant, received_ns, self.symbols, groups)
+        return encode_record(tenant, received_ns, self.symbols, groups, self.label_sets)
 
 
 class StoredSeries(NamedTuple):
@@ -109,9 +113,13 @@ def inflate_profile(raw: bytes, limits: Limits) -> bytes | Rejection:
 
 
 def prepare_message(
-    data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int
+    data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int, label_sets_from_ns: int = NEVER_NS
 ) -> PreparedProfile | Rejection:
-    """Like :func:`prepare_profile`, for a profile that is already decompressed."""
+    """Like :func:`prepare_profile`, for a profile that is already decompressed.
+
+    Profiles with a timestamp from ``label_sets_from_ns`` on store their sample labels as label sets. The two forms have
+    different ids, so the choice depends only on the profile: a retry gets the same form and is deduplicated.
+    """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
         return decoded
@@ -132,7 +140,7 @@ def prepare_message(
             f"the samples have {len(normalized.label_sets)} different sets of labels, at most "
             f"{limits.max_label_groups_per_profile} are allowed (max_label_groups_per_profile)",
         )
-    return _prepared(normalized, checked, language, tenant, series_labels, limits, now_ns)
+    return _prepared(normalized, checked, language, tenant, series_labels, limits, now_ns, label_sets_from_ns)
 
 
 def _normalized(
@@ -179,6 +187,7 @@ def _prepared(
     series_labels: Labels,
     limits: Limits,
     now_ns: int,
+    label_sets_from_ns: int,
 ) -> PreparedProfile:
     """Split a normalised profile into groups, and record what was dropped or looks suspicious."""
     decoded, dropped = normalized.decoded, normalized.dropped
@@ -200,6 +209,7 @@ def _prepared(
     groups: tuple[PreparedGroup, ...] = ()
     series: list[StoredSeries] = []
     rejected: tuple[Rejection, ...] = ()
+    label_sets: tuple[LabelSet, ...] = ()
     if not normalized.sample_types:
         dropped, suspects = {DROPPED_BY_RULES: 1}, []
     else:
@@ -208,8 +218,12 @@ def _prepared(
         )
         if dropped_sets:
             dropped[DROPPED_BY_RULES] = dropped_sets
+        if checked.time_ns >= label_sets_from_ns and not has_gauge(normalized.sample_types):
+            for sender in _series_of_sets([()], tenant, series_labels, False, limits)[0]:
+                label_sets = label_sets_within(sender.labels, [one.labels for one in series])
+                series = [sender] * len(label_sets) or series
         if series:
-            groups = _groups(normalized, series, group_of_set, checked.time_ns)
+            groups = _groups(normalized, series, group_of_set, checked.time_ns, label_sets)
     return PreparedProfile(
         normalized.symbols,
         groups,
@@ -220,6 +234,7 @@ def _prepared(
         rejected,
         tuple(suspects),
         checked.repaired_text,
+        label_sets,
     )
 
 
@@ -291,20 +306,29 @@ def _characters(labels: Labels) -> int:
 
 
 def _groups(
-    normalized: NormalizedProfile, series: Sequence[StoredSeries], group_of_set: list[int], time_ns: int
+    normalized: NormalizedProfile,
+    series: Sequence[StoredSeries],
+    group_of_set: list[int],
+    time_ns: int,
+    label_sets: Sequence[LabelSet],
 ) -> tuple[PreparedGroup, ...]:
     """Return one group per series. Label sets that map to the same series are merged."""
     rows = merge_rows(normalized, group_of_set, len(series))
     has_spans, has_traces = rows.spans.any(), rows.traces.any()
+    if label_sets:
+        ids = [labelled_profile_id(series[0].digest, time_ns, label_sets, np.array(rows.digests, np.uint64))] * len(
+            series
+        )
+    else:
+        ids = [profile_id_in(one.digest, time_ns, *digest) for one, digest in zip(series, rows.digests, strict=True)]
     groups = []
     for group, one in enumerate(series):
         first, last = rows.offsets[group], rows.offsets[group + 1]
         spans, traces = rows.spans[first:last], rows.traces[first:last]
-        digest_hi, digest_lo = rows.digests[group]
         groups.append(
             PreparedGroup(
                 labels=one.labels,
-                profile_id=profile_id_in(one.digest, time_ns, digest_hi, digest_lo),
+                profile_id=ids[group],
                 time_ns=time_ns,
                 duration_ns=normalized.duration_ns,
                 period=normalized.period,

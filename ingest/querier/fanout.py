@@ -31,6 +31,7 @@ from ingest.querier.ports import (
     Sources,
 )
 from ingest.querier.read_sources import ReadSources
+from ingest.querier.rollup_calls import BlockTotalsResult
 from ingest.querier.rollups import RollupQuerier, RollupResult, rows_of_blocks
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
@@ -45,6 +46,8 @@ from ingest.reading.messages import (
     u64_column,
 )
 from ingest.reading.samples import OF_SAMPLES
+from ingest.reading.slices import joined
+from ingest.storage.block.meta import COMPACTED
 
 #: A read is retried when a source fails or a part disappears between two requests.
 MAX_ATTEMPTS = 3
@@ -141,7 +144,7 @@ class QueryFanout:
         reading.forget_damage()
         # 1. Fetch a digest per series from every source. Some sources also run the full query speculatively
         # (read-ahead).
-        digest_replies, ignored, blocks = self._digests(reading, request)
+        digest_replies, ignored, blocks, totals = self._digests(reading, request)
         ahead = {source: reply for source, reply in digest_replies.items() if reply.rows or reply.values}
         digests = {source: _digests_of(source, reply) for source, reply in digest_replies.items()}
         counted = [one for each in digests.values() for one in each if one.part_id not in ignored]
@@ -150,7 +153,7 @@ class QueryFanout:
             # selector.
             selected = np.concatenate([np.zeros(0, np.uint64), *(one.processes for one in counted)])
             request = wider
-            digest_replies, ignored, blocks = self._digests(reading, request)
+            digest_replies, ignored, blocks, totals = self._digests(reading, request)
             every = (one for source, reply in digest_replies.items() for one in _digests_of(source, reply))
             counted = [one.only(np.isin(one.processes, selected)) for one in every if one.part_id not in ignored]
             counted = [one for one in counted if len(one.fingerprint)]
@@ -162,7 +165,7 @@ class QueryFanout:
         reads = settle(plan, identities)
         layout = None if request.weighting is None else ProcessLayout(counted, reads)
         # 4. Use roll-ups instead of rows where possible.
-        summed = RollupResult()
+        summed = RollupResult(set(totals), replies=tuple(one.reply for one in totals.values()))
         if self._rollups is not None and from_rollups:
             summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
         rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
@@ -180,25 +183,37 @@ class QueryFanout:
 
     def _digests(
         self, reading: ReadSources, request: ReadRequest
-    ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef]]:
-        """Return the digests of each source, the ids of the parts to ignore, and the blocks in the bucket."""
+    ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef], dict[str, BlockTotalsResult]]:
+        """Return each source's digests, the parts to ignore, the blocks in the bucket, and totals from roll-ups."""
         digest_request = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
-        # Weights depend on the rows of all sources, so weighted rows cannot be read ahead.
-        replies = self._query_ingesters(
-            reading, digest_request, ahead=request.op if request.weighting is None else None
-        )
         tenant_and_range = request.tenant, *request.scan_range
         # List superseded blocks first. A block that is compacted between the two calls is then seen twice, and the plan
         # deduplicates it. In the opposite order, both the block and its replacement could be missed.
         superseded = self._catalogue.superseded(*tenant_and_range)
+        current = msgspec.structs.replace(digest_request, superseded=list(superseded))
+        # Weights depend on the rows of all sources, so weighted rows cannot be read ahead.
+        replies = self._query_ingesters(reading, current, ahead=request.op if request.weighting is None else None)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
-        unknown = _not_in(replies, blocks.values())
+        totals = self._rollups.totals(request, blocks) if self._rollups is not None and request.totals else {}
+        unknown = [block for block in _not_in(replies, blocks.values()) if block.part_id not in totals]
         self._check_blocks(len(unknown))
         replies |= self._query_bucket(reading, digest_request, unknown)
+        # The digests of a block with totals are needed only to recognise replicas of its rows.
+        if shared := [blocks[one] for one in _overlapping_uncompacted(totals, replies.values())]:
+            more = self._query_bucket(reading, digest_request, shared)
+            if BUCKET in more and BUCKET in replies:
+                more[BUCKET] = joined([replies[BUCKET], more[BUCKET]])
+            replies |= more
+        if not reading.lacks_bucket:
+            return replies, frozenset(superseded), blocks, totals
         # Compacted blocks contain all rows of superseded blocks, so superseded blocks are needed only if a bucket read
         # failed.
-        ignored = frozenset() if reading.lacks_bucket else frozenset(superseded)
-        return replies, ignored, blocks
+        if superseded:
+            replies |= self._send(reading, dict.fromkeys(reading.ingesters, digest_request))
+        if unsafe := _overlapping_uncompacted(totals, replies.values()):
+            totals = {block: one for block, one in totals.items() if block not in unsafe}
+            replies |= self._query_bucket(reading, digest_request, [*unknown, *map(blocks.__getitem__, unsafe)])
+        return replies, frozenset(), blocks, totals
 
     def _check_blocks(self, blocks: int) -> None:
         if blocks > self._max_blocks:
@@ -360,6 +375,17 @@ def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> lis
     return [block for block in blocks if block.part_id not in covered]
 
 
+def _overlapping_uncompacted(totals: Mapping[str, BlockTotalsResult], replies: Iterable[ReadReply]) -> list[str]:
+    """Return the blocks in ``totals`` that overlap in time with matching rows of a head or an uncompacted block."""
+    digests = (one for reply in replies for one in reply.digests if totals and one.owner != COMPACTED)
+    spans = [(int(i64_column(one.min_time_ns).min()), int(i64_column(one.max_time_ns).max())) for one in digests]
+    return [
+        block
+        for block, one in totals.items()
+        if any(first <= one.times_ns[1] and one.times_ns[0] <= last for first, last in spans)
+    ]
+
+
 def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -> ReadRequest | None:
     """Return a copy of the request whose time weighting ignores the matchers on sample labels.
 
@@ -395,6 +421,7 @@ def _digests_of(source: str, reply: ReadReply) -> list[PartDigest]:
             i64_column(one.min_time_ns),
             i64_column(one.max_time_ns),
             u64_column(one.process) if one.process else None,
+            i64_column(one.profiles) if one.profiles else None,
         )
         for one in reply.digests
     ]

@@ -7,6 +7,8 @@ The plan applies these rules per series:
 * If two sources report the same part id, it counts as one part. This happens when an ingester still has a block that it
   uploaded.
 * A compacted block contains the rows of all replicas. The block is read in full if no other part overlaps it in time.
+* A compacted row is preferred to its replicas, because a retention rule may have moved some of its samples to other
+  rows (:mod:`ingest.storage.merge.regrouped`).
 * Parts of one owner are disjoint if their time ranges do not overlap, because an identity includes the timestamp.
 * Owners with equal digests have the same rows, so only one of them is read.
 * Any other series is *disputed*: its identities are fetched, and each identity is assigned to exactly one part.
@@ -25,6 +27,7 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import overlapping
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.meta import COMPACTED
+from ingest.storage.parts.grouping import first_occurrences
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +44,12 @@ class PartDigest:
     min_time_ns: I64
     max_time_ns: I64
     process: U64 | None = None  #: gauges only, see :attr:`processes`
+    profiles: I64 | None = None  #: parts with label sets only, see :attr:`profile_counts`
+
+    @property
+    def profile_counts(self) -> I64:
+        """The number of sample groups in each series that are certain to match."""
+        return self.count if self.profiles is None else self.profiles
 
     @property
     def processes(self) -> U64:
@@ -54,7 +63,8 @@ class PartDigest:
         if mask.all():
             return self
         columns = ("fingerprint", "count", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
-        return replace(self, process=self.processes[mask], **{name: getattr(self, name)[mask] for name in columns})
+        selected = {name: getattr(self, name)[mask] for name in columns}
+        return replace(self, process=self.processes[mask], profiles=self.profile_counts[mask], **selected)
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +171,10 @@ def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str])
     overlaps = _cells_with_overlap(parts, cell, cells)
     held = (count > 0).reshape(len(series), len(owners))
     table = np.stack([count, high, low], axis=1).reshape(len(series), len(owners), 3)
-    turns = [(owner not in ahead, (number - rotation) % len(owners)) for number, owner in enumerate(owners)]
+    turns = [
+        (owner != COMPACTED, owner not in ahead, (number - rotation) % len(owners))
+        for number, owner in enumerate(owners)
+    ]
     chosen = _first_holder(held, sorted(range(len(owners)), key=turns.__getitem__))
     reference = table[np.arange(len(series)), chosen][:, None, :]
     agree = ((table == reference).all(axis=2) | ~held).all(axis=1)
@@ -232,7 +245,9 @@ def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRea
     that few sources have to select individual rows. No rows are assigned to a part that did not respond; the caller
     reports that part as missing.
     """
-    ordered = sorted(identities, key=lambda part: (-len(part.fingerprint), part.source, part.part_id))
+    ordered = sorted(
+        identities, key=lambda part: (part.owner != COMPACTED, -len(part.fingerprint), part.source, part.part_id)
+    )
     claims = _first_claims(ordered)
     reads: list[PartRead] = []
     claimed: dict[tuple[str, str], NDArray[np.bool_]] = {
@@ -248,7 +263,7 @@ def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRea
             reads.append(PartRead(*key, whole, empty, empty, empty))
             continue
         mine = claimed[key]
-        more, single = _whole_or_single(part, mine, shared)
+        more, single = _whole_or_single(part, mine, empty if part.owner == COMPACTED else shared)
         read = PartRead(
             *key,
             np.concatenate([whole, more]),
@@ -265,18 +280,9 @@ def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
     """Return a mask per part that marks the first occurrence of each identity across all parts."""
     if not ordered:
         return []
-    rows = np.zeros(
-        sum(len(part.fingerprint) for part in ordered), dtype=[("f", np.uint64), ("h", np.uint64), ("l", np.uint64)]
-    )
-    rows["f"] = np.concatenate([part.fingerprint for part in ordered])
-    rows["h"] = np.concatenate([part.id_hi for part in ordered])
-    rows["l"] = np.concatenate([part.id_lo for part in ordered])
-    order = np.lexsort((np.arange(len(rows)), rows["l"], rows["h"], rows["f"]))
-    ranked = rows[order]
-    first = np.ones(len(rows), np.bool_)
-    first[1:] = ranked[1:] != ranked[:-1]
-    claimed = np.zeros(len(rows), np.bool_)
-    claimed[order] = first
+    names = "fingerprint", "id_hi", "id_lo"
+    first = first_occurrences([np.concatenate([getattr(part, name) for part in ordered]) for name in names])
+    claimed = first == np.arange(len(first))
     bounds = np.cumsum([len(part.fingerprint) for part in ordered])[:-1]
     return list(np.split(claimed, bounds))
 
@@ -287,7 +293,7 @@ def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequenc
     The rows of these series must be requested individually, by identity. A row that arrives between planning and
     reading is stored on all replicas, so it would be counted twice if each ingester returned the whole series.
     """
-    owners = sorted({part.owner for part in ordered})
+    owners = sorted({part.owner for part in ordered} - {COMPACTED})
     seen: list[U64] = []
     for owner in owners:
         mine = [part.fingerprint[claim] for part, claim in zip(ordered, claims, strict=True) if part.owner == owner]

@@ -28,6 +28,7 @@ from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.querier.ports import BUCKET
 from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
+from ingest.querier.rollup_calls import BlockTotalsResult, block_totals
 from ingest.querier.rollup_costs import CostsFile, weekly_costs
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, UnavailableError
@@ -39,7 +40,7 @@ from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
-from ingest.storage.rollups.schema import GAUGE_VERSION
+from ingest.storage.rollups.schema import CALLS_1H, GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
@@ -68,6 +69,11 @@ class StoredFlameGraphs:
     costs_key: str  #: key of the block's cost file, which earlier versions did not write
     times_ns: tuple[int, int]  #: timestamps of the oldest and the newest profile
     deletions: tuple[Deletion, ...] = ()  #: if the block is deleted: deletions that the file may not reflect
+
+    @property
+    def calls_key(self) -> str:
+        """The key of the block's file with totals by route, which earlier versions did not write."""
+        return f"{self.key.rpartition('/')[0]}/{CALLS_1H}"
 
 
 class FlameGraphCatalogue(Protocol):
@@ -174,6 +180,17 @@ class RollupQuerier:
                 profile = encode_stack_profile(merged)
                 found.replies = (ReadReply(rows=found.rows, profile=profile, weight=weight, coverage=there),)
         return found
+
+    def totals(self, request: ReadRequest, blocks: Collection[str]) -> dict[str, BlockTotalsResult]:
+        """Run a request for totals on the roll-ups of ``blocks``. Blocks without a usable roll-up are omitted."""
+
+        def read(one: StoredFlameGraphs) -> BlockTotalsResult | None:
+            return block_totals(self._bucket, self._cache, one.calls_key, one.times_ns, request)
+
+        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns) if blocks else ()
+        wanted = [one for one in stored if one.block in blocks]
+        with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:
+            return {one.block: found for one, found in zip(wanted, pool.map(read, wanted), strict=True) if found}
 
     def _costs(
         self,
@@ -317,13 +334,13 @@ class RollupQuerier:
 
 
 def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> dict[str, int]:
-    """Return the number of rows to read from each bucket block.
+    """Return the number of profiles to read from each bucket block.
 
     A block is omitted if the query selects individual rows from it rather than whole series.
     """
     whole = {read.part_id: read.whole for read in reads if read.source == BUCKET and not len(read.row_fingerprint)}
     return {
-        one.part_id: int(one.count[np.isin(one.fingerprint, whole[one.part_id])].sum())
+        one.part_id: int(one.profile_counts[np.isin(one.fingerprint, whole[one.part_id])].sum())
         for one in digests
         if one.source == BUCKET and one.part_id in whole
     }

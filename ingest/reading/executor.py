@@ -6,7 +6,8 @@ reported in the reply and does not affect the other parts.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import Final, TypeVar
 
@@ -18,11 +19,11 @@ from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.gauges import sample_label_names
-from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS, fingerprint
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.record.record import encode_stack_profile
 from ingest.profiles.sample_filter import EVERY_SAMPLE, Band, ExemplarKind
-from ingest.profiles.stacks.columns import I64, U64, Labels, StackProfile, empty_stack_profile
+from ingest.profiles.stacks.columns import I64, Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.reading.messages import (
@@ -44,17 +45,17 @@ from ingest.reading.messages import (
     u64_bytes,
     u64_column,
 )
+from ingest.reading.selection import MatchingRows
 from ingest.reading.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
 from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, steps_of, values_of
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
-from ingest.storage.parts.deletions import VisibleRows
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.grouping import distinct
-from ingest.storage.parts.part import Part, Rows, SeriesDigest, empty_rows, series_digests
+from ingest.storage.parts.grouping import is_among
+from ingest.storage.parts.part import Part, Rows, RowSource
 from ingest.storage.parts.sample_sums import merge_samples
-from ingest.storage.parts.series_table import Series, group_series
+from ingest.storage.parts.series_table import Series, group_rows_by, group_series
 from ingest.storage.parts.totals import Totals
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
@@ -62,7 +63,6 @@ Result = TypeVar("Result")
 #: Maximum number of rows for read-ahead. The read-ahead result is discarded if the replicas differ, so it must be cheap
 #: to compute.
 AHEAD_ROWS = 20_000
-_IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.uint64)])
 
 
 def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
@@ -77,7 +77,7 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
     """Run a digest request. If only a few rows match, also run the operation ``request.ahead`` on those rows."""
     if request.ahead is None:
         return execute_read(request, parts)
-    scanned = _ScannedRows()
+    scanned: dict[str, MatchingRows] = {}
     found = _Reader(request, parts, [], scanned).execute()
     if found.damaged or sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
         return found
@@ -86,30 +86,19 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
     return found if done.damaged else msgspec.structs.replace(done, digests=found.digests, whole=found.whole)
 
 
-class _ScannedRows:
-    """Collects the rows that a digest request scanned, so that the request's follow-up operation can reuse them.
-
-    At most ``AHEAD_ROWS`` rows are collected.
-    """
-
-    def __init__(self) -> None:
-        self.by_part: dict[str, Rows] = {}
-        self._count = 0
-
-    def add(self, part: Part, rows: Rows) -> None:
-        """Store the rows of a part, unless the limit is exceeded."""
-        self._count += len(rows)
-        if self._count <= AHEAD_ROWS:
-            self.by_part[part.part_id] = rows
-
-
 class _Reader:
     """The execution state of one request."""
 
     def __init__(
-        self, request: ReadRequest, parts: Iterable[Part], damaged: list[str], scanned: _ScannedRows | None = None
+        self,
+        request: ReadRequest,
+        parts: Iterable[Part],
+        damaged: list[str],
+        scanned: dict[str, MatchingRows] | None = None,
     ) -> None:
+        """With ``scanned``, a digest request stores up to ``AHEAD_ROWS`` rows for the operation that follows it."""
         self._scanned = scanned
+        self._scanned_rows = 0
         self._whole: list[str] = []  # the parts whose series have been read
         self._request = request
         self._parts = parts
@@ -120,7 +109,6 @@ class _Reader:
         self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
         self._start_ns, self._end_ns = request.scan_range
         self._sample_labels: set[str] = set()
-        self._visible = VisibleRows(request.deleted)
 
     def execute(self) -> ReadReply:
         reply = msgspec.structs.replace(self._operation(), whole=self._whole)
@@ -153,21 +141,26 @@ class _Reader:
             case ReadOp.PROJECT:
                 projection = tuple(self._request.labels)
                 projected = set[Labels]().union(
-                    *self._of_series(lambda series, found: _project(series, found, projection))
+                    *self._of_series(lambda series, found: _project(series, found, projection), projection or None)
                 )
                 return ReadReply(damaged=self._damaged, series=list(map(encode_labels, sorted(projected))))
             case ReadOp.LABEL_NAMES:
-                names = set[str]().union(*self._of_series(lambda series, found: series.label_names(found)))
+                names = set[str]().union(*self._of_series(lambda series, found: series.label_names(found), None))
                 return ReadReply(damaged=self._damaged, strings=sorted(names))
             case ReadOp.LABEL_VALUES:
                 wanted = self._request.labels[0]
-                values = set[str]().union(*self._of_series(lambda series, found: series.label_values(wanted, found)))
+                values = set[str]().union(
+                    *self._of_series(lambda series, found: series.label_values(wanted, found), [wanted])
+                )
                 return ReadReply(damaged=self._damaged, strings=sorted(values))
             case ReadOp.SAMPLES | ReadOp.SAMPLE_SERIES:
                 raise ValueError(f"{self._request.op} is not an operation on profiles")
 
     def _in_range(self) -> Iterator[Part]:
-        return (part for part in self._parts if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns)
+        skipped = set(self._request.superseded)
+        for part in self._parts:
+            if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns and part.part_id not in skipped:
+                yield part
 
     def _over(self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
         """Yield the result of ``read`` for each part. Unreadable parts are recorded and skipped."""
@@ -185,31 +178,43 @@ class _Reader:
                 self._gone.remove(part.part_id)
                 yield part
 
-    def _matching_rows(self, part: Part) -> Rows:
-        series = part.select_series(self._matchers)
-        if not len(series):
-            return empty_rows()
-        rows = part.rows(series, self._start_ns, self._end_ns)
-        return _of_profiles(self._visible.rows(part, rows), self._request.choice.profile_ids)
+    def _over_profiles(
+        self, read: Callable[[RowSource, Rows], Result], names: Collection[str] | None, with_totals: bool = True
+    ) -> Iterator[Result]:
+        """Yield the result of ``read`` for each batch of selected rows; see :meth:`MatchingRows.profiles`."""
+
+        def read_part(part: Part) -> list[Result]:
+            matching, rows = self._rows_to_read(part)
+            return [read(*batch) for batch in matching.profiles(rows, names, with_totals)]
+
+        return chain.from_iterable(self._over(self._selected(), read_part))
+
+    def _matching(self, part: Part) -> MatchingRows:
+        return MatchingRows(self._request, self._matchers, part)
 
     def _held(self, part: Part) -> PartHeldReply:
-        rows = self._matching_rows(part)
+        matching = self._matching(part)
         return PartHeldReply(
             part.part_id,
             part.owner,
             part.min_time_ns,
             part.max_time_ns,
-            len(part.select_series(self._matchers)),
-            len(rows),
+            len(matching.series),
+            matching.profile_count(),
             part.sample_count,
             part.size_bytes,
         )
 
     def _digest(self, part: Part) -> PartDigestReply | None:
         is_gauge = self._weighting is not None and self._weighting.is_gauge
-        marked = part.series.label_values(LABEL_SAMPLE_LABELS) if is_gauge else []
+        on_type = [one for one in self._matchers if one.name == LABEL_PROFILE_TYPE]
+        marked = part.series.label_values(LABEL_SAMPLE_LABELS, part.select_series(on_type)) if is_gauge else []
         self._sample_labels.update(*map(sample_label_names, marked))
-        digest = self._series_digests(part)
+        matching = self._matching(part)
+        digest = matching.digests()
+        self._scanned_rows += int(digest.count.sum())
+        if self._scanned is not None and self._scanned_rows <= AHEAD_ROWS:
+            self._scanned[part.part_id] = matching
         self._whole.append(part.part_id)
         if not len(digest.series):
             return None
@@ -224,25 +229,12 @@ class _Reader:
             u64_bytes(digest.digest_lo[order]),
             i64_bytes(digest.min_time_ns[order]),
             i64_bytes(digest.max_time_ns[order]),
-            u64_bytes(processes(part)[digest.series][order]) if marked else b"",
+            u64_bytes(processes(part, digest.series)[order]) if marked else b"",
+            i64_bytes(digest.profiles[order]) if part.has_label_sets else b"",
         )
 
-    def _series_digests(self, part: Part) -> SeriesDigest:
-        """Compute a digest per series.
-
-        If all rows of a series match, a block's stored digest is used without reading the rows.
-        """
-        request = self._request
-        is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
-        if is_inside and not request.choice.profile_ids and self._visible.is_whole(part):
-            return part.digests(part.select_series(self._matchers))
-        rows = self._matching_rows(part)
-        if self._scanned is not None:
-            self._scanned.add(part, rows)
-        return series_digests(rows)
-
     def _identities(self, part: Part) -> PartIdentitiesReply:
-        rows = self._matching_rows(part)
+        rows = self._matching(part).rows()
         fingerprint = part.series.fingerprints()[rows.series]
         mask = np.isin(fingerprint, u64_column(self._selections[part.part_id].whole))
         return PartIdentitiesReply(
@@ -254,27 +246,34 @@ class _Reader:
         )
 
     def _timestamps(self, part: Part) -> TimestampsReply:
-        return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part))
+        return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part)[1])
 
-    def _rows_to_read(self, part: Part) -> Rows:
+    def _rows_to_read(self, part: Part) -> tuple[MatchingRows, Rows]:
         """Return the rows of a part that the request selects. A request can select whole series or individual rows."""
-        if self._scanned is not None and part.part_id in self._scanned.by_part:
-            return self._scanned.by_part[part.part_id]
-        rows = self._matching_rows(part)
+        if self._scanned is not None and part.part_id in self._scanned:
+            return self._scanned[part.part_id], self._scanned[part.part_id].rows()
+        matching = self._matching(part)
+        rows = matching.rows()
         selection = self._selections[part.part_id]
         fingerprints = part.series.fingerprints()
-        mask = np.isin(fingerprints, u64_column(selection.whole))[rows.series]
+        is_whole = np.zeros(len(fingerprints), np.bool_)
+        is_whole[matching.series] = np.isin(fingerprints[matching.series], u64_column(selection.whole))
+        mask = is_whole[rows.series]
         if selection.row_fingerprint:
-            mask |= _is_named(selection, fingerprints[rows.series], rows)
-        return rows if mask.all() else rows.take(np.flatnonzero(mask).astype(np.int64))
+            named = [u64_column(one) for one in (selection.row_fingerprint, selection.row_hi, selection.row_lo)]
+            mask |= is_among((fingerprints[rows.series], rows.id_hi, rows.id_lo), named)
+        return matching, rows if mask.all() else rows.take(np.flatnonzero(mask))
+
+    def _merged_labels(self) -> Collection[str] | None:
+        """Return the labels that a merge must distinguish. A value band applies to each profile on its own."""
+        return self._request.labels if self._request.choice.band is None else None
 
     def _merge(self) -> ReadReply:
         counted = 0
         functions = []
 
-        def read(part: Part) -> StackProfile:
+        def read(part: RowSource, rows: Rows) -> StackProfile:
             nonlocal counted
-            rows = self._rows_to_read(part)
             if (band := self._request.choice.band) is not None:
                 rows = rows.take(_in_band(part, rows, band))
             if self._request.functions:
@@ -282,34 +281,35 @@ class _Reader:
                 functions.append(_function_sums_reply(sums))
             else:
                 merged = part.merge(rows.row_index, self._request.by_name, self._request.choice)
-            counted += len(rows)
+            counted += rows.profile_count
             return merged
 
-        merged = merge_profiles(self._over(self._selected(), read))
+        merged = merge_profiles(self._over_profiles(read, self._merged_labels(), self._request.choice.band is not None))
         profile = encode_stack_profile(merged) if counted else b""
         gone = sorted(self._gone)
         return ReadReply(rows=counted, damaged=self._damaged, gone=gone, profile=profile, functions=functions)
 
     def _costs(self, choice: CostFilter) -> ReadReply:
-        def read(part: Part) -> list[CostsReply]:
-            rows = self._rows_to_read(part)
+        def read(part: RowSource, rows: Rows) -> list[CostsReply]:
             if not len(rows):
                 return []
-            return [CostsReply(len(rows), int(rows.time_ns.min()), encode_costs(costs_of_rows(part, rows, choice)))]
+            return [
+                CostsReply(rows.profile_count, int(rows.time_ns.min()), encode_costs(costs_of_rows(part, rows, choice)))
+            ]
 
-        costs = list(chain.from_iterable(self._over(self._selected(), read)))
+        costs = list(chain.from_iterable(self._over_profiles(read, (), with_totals=False)))
         return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
 
-    def _timed(self, weighting: TimeWeighting, part: Part) -> TimedRows:
+    def _timed(self, weighting: TimeWeighting, part: RowSource, rows: Rows) -> TimedRows:
         """Return the rows to read, with their time weights. Rows that cover no part of the range are omitted.
 
         The result may include rows that do not match the selector.
         """
-        return timed_rows(self._request, weighting, self._selections[part.part_id], part, self._rows_to_read(part))
+        return timed_rows(self._request, weighting, self._selections[part.part_id], part, rows)
 
-    def _matches(self, part: Part, rows: Rows) -> NDArray[np.bool_]:
+    def _matches(self, part: RowSource, rows: Rows) -> NDArray[np.bool_]:
         """Return a mask of the rows that match the selector. The other rows were read only for their timestamps."""
-        return np.isin(rows.series, part.select_series(matchers_from_json(self._request.matchers)))
+        return np.isin(rows.series, part.series.select(matchers_from_json(self._request.matchers)))
 
     def _is_in_range(self, rows: Rows) -> NDArray[np.bool_]:
         return (rows.time_ns >= self._request.start_ns) & (rows.time_ns < self._request.end_ns)
@@ -320,9 +320,9 @@ class _Reader:
         functions = []
         covered: list[Coverage] = []
 
-        def read(part: Part) -> tuple[StackProfile, float] | None:
+        def read(part: RowSource, rows: Rows) -> tuple[StackProfile, float] | None:
             nonlocal counted
-            timed = self._timed(weighting, part)
+            timed = self._timed(weighting, part, rows)
             if (band := request.choice.band) is not None:
                 timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
                 timed = timed.take(_in_band(part, timed.rows, band))
@@ -331,7 +331,7 @@ class _Reader:
             rows, weights = timed.rows, timed.weights
             if not len(rows):
                 return None
-            counted += int(np.count_nonzero(self._is_in_range(rows)))
+            counted += int(rows.profiles[self._is_in_range(rows)].sum())
             unit = unit_of(weights, rows.total)
             if request.choice.span_band is not None:  # its bounds apply to the unweighted values
                 unit = float(weights.mean())
@@ -343,7 +343,7 @@ class _Reader:
                 return profile, unit
             return merge_samples(weighted, rows.row_index, request.by_name, request.choice), unit
 
-        merged, weight = merge_weighted(filter(None, self._over(self._selected(), read)))
+        merged, weight = merge_weighted(filter(None, self._over_profiles(read, self._merged_labels())))
         if not request.by_name:  # a compacted block repeats the stacks that its services share
             merged = merge_profiles((merged, empty_stack_profile()))
         coverage = Coverage.union(covered)
@@ -357,21 +357,22 @@ class _Reader:
             coverage=coverage.to_bytes(),
         )
 
-    def _timeline(self, add: Callable[[ReadRequest, Part, Rows, Timeline], int]) -> ReadReply:
+    def _timeline(self, add: Callable[[ReadRequest, RowSource, Rows, Timeline], int]) -> ReadReply:
         request = self._request
         timeline = Timeline(tuple(request.labels), request.exemplars is not ExemplarKind.NONE)
         integrals = IntegralTimeline(request)
 
-        def read(part: Part) -> int:
+        def read(part: RowSource, rows: Rows) -> int:
             if self._weighting is None:
-                return add(request, part, self._rows_to_read(part), timeline)
-            timed = self._timed(self._weighting, part)
+                return add(request, part, rows, timeline)
+            timed = self._timed(self._weighting, part, rows)
             rows, matches = timed.rows, self._matches(part, timed.rows)
             total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
             integrals.add(part, timed, total * matches)
             return add(request, part, rows.take(np.flatnonzero(matches & self._is_in_range(rows))), timeline)
 
-        counted = sum(self._over(self._selected(), read))
+        is_plain_sum = add is add_points and request.exemplars is ExemplarKind.NONE and not request.choice.picks_samples
+        counted = sum(self._over_profiles(read, request.labels if is_plain_sum else None))
         gone = sorted(self._gone)
         return ReadReply(
             rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
@@ -381,52 +382,37 @@ class _Reader:
         request = self._request
         counted = 0
 
-        def read(part: Part) -> Totals:
+        def read(part: RowSource, rows: Rows) -> Totals:
             nonlocal counted
-            rows = self._rows_to_read(part)
-            series, of_row = distinct(rows.series)
-            groups, of_series = group_series(part.series, series, request.labels)
-            keys = groups, of_series[of_row], steps_of(rows.time_ns, request.origin_ns, request.step_ns)
-            counted += len(rows)
+            step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
+            keys = *group_rows_by(part.series, rows.series, request.labels), step
+            counted += rows.profile_count
             return Totals.by_leaf(*keys, part, rows.row_index) if request.by_leaf else Totals.of_rows(*keys, rows.total)
 
-        totals = TotalsReply.of(Totals.together(self._over(self._selected(), read)))
+        totals = TotalsReply.of(Totals.together(self._over_profiles(read, request.labels, not request.by_leaf)))
         return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
 
     def _values(self) -> ReadReply:
-        def read(part: Part) -> tuple[int, int] | None:
-            return values_of(self._request, part, self._rows_to_read(part))
-
-        found = [one for one in self._over(self._selected(), read) if one is not None]
+        found = [one for one in self._over_profiles(partial(values_of, self._request), None) if one is not None]
         values = (min(low for low, _ in found), max(high for _, high in found)) if found else None
         return ReadReply(damaged=self._damaged, gone=sorted(self._gone), values=values)
 
-    def _of_series(self, extract: Callable[[Series, I64], Result]) -> Iterator[Result]:
+    def _of_series(self, extract: Callable[[Series, I64], Result], names: Collection[str] | None) -> Iterator[Result]:
         """Yield the result of ``extract`` for the matching series of each part in the range.
 
-        The time range selects whole parts: individual series within a part are not filtered by time.
+        The time range selects whole parts: individual series within a part are not filtered by time. ``names`` has
+        the labels that ``extract`` reads, or is None for all labels.
         """
 
-        def read(part: Part) -> Result:
-            found = extract(part.series, self._visible.series(part, part.select_series(self._matchers)))
+        def read(part: Part) -> list[Result]:
+            found = [extract(*one) for one in self._matching(part).listed_series(names)]
             self._whole.append(part.part_id)
             return found
 
-        return self._over(self._in_range(), read)
+        return chain.from_iterable(self._over(self._in_range(), read))
 
 
-def _of_profiles(rows: Rows, profile_ids: Sequence[bytes]) -> Rows:
-    """Return the rows with these profile ids, or all rows if no ids are given."""
-    if not profile_ids:
-        return rows
-    wanted = np.frombuffer(b"".join(profile_ids), ">u8").reshape(-1, 2).astype(np.uint64)
-    none = np.zeros(1, np.uint64)
-    named = _identity_keys(none.repeat(len(wanted)), wanted[:, 0], wanted[:, 1])
-    mine = _identity_keys(none.repeat(len(rows)), rows.id_hi, rows.id_lo)
-    return rows.take(np.flatnonzero(np.isin(mine, named)).astype(np.int64))
-
-
-def _in_band(part: Part, rows: Rows, band: Band) -> I64:
+def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:
     """Return the indexes of the rows whose total is within the value range ``band``.
 
     If the band applies to spans, a row is selected when the total of any of its spans is within the band.
@@ -445,25 +431,11 @@ def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
     return set(group_series(series, found, names)[0] if names else map(series.labels, found.tolist()))
 
 
-def _is_named(selection: PartSelection, fingerprint: U64, rows: Rows) -> NDArray[np.bool_]:
-    """Return a mask of the rows that the selection lists individually by (fingerprint, identity)."""
-    named = _identity_keys(
-        u64_column(selection.row_fingerprint), u64_column(selection.row_hi), u64_column(selection.row_lo)
-    )
-    return np.isin(_identity_keys(fingerprint, rows.id_hi, rows.id_lo), named)
-
-
-def _identity_keys(fingerprint: U64, high: U64, low: U64) -> NDArray[np.void]:
-    keys = np.empty(len(fingerprint), _IDENTITY)
-    keys["fingerprint"], keys["hi"], keys["lo"] = fingerprint, high, low
-    return keys.view(np.dtype((np.void, _IDENTITY.itemsize)))
-
-
 #: Instances are hashed into this many cells. Collisions bound the result size and do not bias a comparison.
 MAX_INSTANCES: Final = 64
 
 
-def _cells(request: ReadRequest, part: Part, rows: Rows) -> tuple[I64, I64]:
+def _cells(request: ReadRequest, part: RowSource, rows: Rows) -> tuple[I64, I64]:
     """Return the time step and the instance of each row.
 
     A gauge profile whose timestamp is before the start of the range is assigned to the first step.
@@ -475,14 +447,10 @@ def _function_sums_reply(sums: FunctionSums, weight: float = 0.0) -> FunctionSum
     return FunctionSumsReply(sums.names, i64_bytes(sums.cell), i64_bytes(sums.function), i64_bytes(sums.total), weight)
 
 
-def _instances(request: ReadRequest, part: Part, rows: Rows) -> I64:
+def _instances(request: ReadRequest, part: RowSource, rows: Rows) -> I64:
     """Return a number for the instance that each row comes from.
 
     The number is a hash of the labels, so all sources compute the same number.
     """
-    series, of_row = np.unique(rows.series, return_inverse=True)
-    cells = [
-        -1 - fingerprint(tuple(pair for pair in part.series.labels(one) if pair[0] in request.labels)) % MAX_INSTANCES
-        for one in series.tolist()
-    ]
-    return np.array(cells, np.int64)[of_row]
+    instances, of_row = group_rows_by(part.series, rows.series, request.labels)
+    return np.array([-1 - fingerprint(one) % MAX_INSTANCES for one in instances], np.int64)[of_row]

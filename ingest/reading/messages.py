@@ -141,6 +141,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     timestamps: bool = False
     totals: bool = False  #: POINTS: return one table of totals; older versions return points
     by_leaf: bool = False  #: divide the totals by leaf function
+    superseded: list[str] = []  #: DIGESTS: blocks that compaction has replaced, which an ingester need not read
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
@@ -182,6 +183,7 @@ class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
     min_time_ns: bytes
     max_time_ns: bytes
     process: bytes = b""  #: gauges only; empty if the process ids equal the fingerprints
+    profiles: bytes = b""  #: the number of sample groups that are certain to match; empty if it equals ``count``
 
 
 class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):

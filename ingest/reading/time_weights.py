@@ -30,7 +30,9 @@ from ingest.reading.messages import (
     u64_column,
 )
 from ingest.reading.timeline import steps_of
-from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.grouping import group_rows
+from ingest.storage.parts.part import Rows, RowSource
+from ingest.storage.parts.series_table import group_rows_by
 from ingest.storage.parts.weighting import processes
 from ingest.time_units import NS_PER_MS
 
@@ -58,13 +60,13 @@ class TimedRows:
 
 
 def timed_rows(
-    request: ReadRequest, weighting: TimeWeighting, selection: PartSelection, part: Part, rows: Rows
+    request: ReadRequest, weighting: TimeWeighting, selection: PartSelection, part: RowSource, rows: Rows
 ) -> TimedRows:
     """Return the ``rows`` that cover some of the request's time range, with the interval that each row covers.
 
     ``selection`` provides the timestamps of neighbouring profiles in other parts.
     """
-    process = processes(part)[rows.series]
+    process = processes(part, rows.series)
     if weighting.is_gauge:
         process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), part.series.labels)
     duration_ns = part.durations(rows.row_index)
@@ -85,13 +87,13 @@ def timed_rows(
     return TimedRows(rows, start_ns, end_ns, unit_ns).take(np.flatnonzero(start_ns < end_ns))
 
 
-def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
+def timestamps_of(selection: PartSelection, part: RowSource, rows: Rows) -> TimestampsReply:
     """Return the first two and the last two timestamps of each process in ``rows``.
 
     If a process's profiles in this part alternate in time with its profiles in another part, all of its timestamps are
     returned.
     """
-    process, time_ns, _ = distinct_timestamps(processes(part)[rows.series], rows.time_ns)
+    process, time_ns, _ = distinct_timestamps(processes(part, rows.series), rows.time_ns)
     is_inner = np.zeros(len(process), np.bool_)
     is_inner[NEIGHBOURS:-NEIGHBOURS] = process[: -2 * NEIGHBOURS] == process[2 * NEIGHBOURS :]
     is_wanted = ~is_inner | np.isin(process, u64_column(selection.interleaved))
@@ -108,14 +110,14 @@ class IntegralTimeline:
         self._integrals: tuple[I64, I64, NDArray[np.float64]] = (nothing, nothing, np.zeros(0))  # group, step, value
         self._covered: tuple[I64, I64, I64] = (nothing, nothing, nothing)  # group, start, end
 
-    def add(self, part: Part, timed: TimedRows, total: I64) -> None:
+    def add(self, part: RowSource, timed: TimedRows, total: I64) -> None:
         """Add rows of a part, given the total of each row.
 
         A row whose total is 0 adds no value, but its interval still counts as covered by a profile.
         """
         request = self._request
-        series, of_row = np.unique(timed.rows.series, return_inverse=True)
-        group = np.array([self._number(part.series.labels(one)) for one in series.tolist()], np.int64)[of_row]
+        groups, of_row = group_rows_by(part.series, timed.rows.series, request.labels)
+        group = np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)[of_row]
         first = steps_of(timed.start_ns, request.origin_ns, request.step_ns)
         count = steps_of(timed.end_ns - 1, request.origin_ns, request.step_ns) - first + 1
         count[total == 0] = 0
@@ -143,10 +145,6 @@ class IntegralTimeline:
             replies.append(IntegralReply(list(labels), i64_bytes(step[own]), f64_bytes(value[own]), coverage))
         return replies
 
-    def _number(self, labels: Labels) -> int:
-        group = tuple(pair for pair in labels if pair[0] in self._request.labels)
-        return self._groups.setdefault(group, len(self._groups))
-
 
 def _batches(count: I64) -> Iterator[slice]:
     """Divide rows into batches. The rows of each batch together span about ``_MAX_CELLS`` steps.
@@ -164,9 +162,5 @@ def _batches(count: I64) -> Iterator[slice]:
 
 def _summed(group: I64, step: I64, value: NDArray[np.float64]) -> tuple[I64, I64, NDArray[np.float64]]:
     """Sum the values with the same group and step. The result is ordered by group, then by step."""
-    if not len(group):
-        return group, step, value
-    order = np.lexsort((step, group))
-    group, step = group[order], step[order]
-    first = np.flatnonzero(np.concatenate(([True], (group[1:] != group[:-1]) | (step[1:] != step[:-1]))))
-    return group[first], step[first], np.add.reduceat(value[order], first)
+    member, cell = group_rows((group, step - step.min(initial=0)), len(group))
+    return group[member], step[member], np.bincount(cell, value, len(member)).astype(np.float64, copy=False)

@@ -14,7 +14,8 @@ import numpy as np
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.reading.messages import HEATMAP_BUCKETS, ExemplarsReply, PointsReply, ReadRequest, i64_bytes, u64_bytes
-from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import Series, group_series
 from ingest.time_units import NS_PER_MS
 
@@ -26,6 +27,7 @@ class Observations:
     group: I64  #: index of the label group
     cell: I64
     value: I64
+    count: I64  #: the number of profiles or spans in ``value``
     series: I64  #: index of the label set without the group-by labels
     time_ns: I64
     id_hi: U64
@@ -50,8 +52,7 @@ class Timeline:
         self._group_by = group_by
         self._groups: dict[Labels, int] = {}
         self._others: dict[Labels, int] = {}
-        nothing = np.zeros(0, np.int64)
-        self._counted: tuple[I64, I64, I64, I64] = (nothing, nothing, nothing, nothing)
+        self._counted: list[I64] = [np.zeros(0, np.int64)] * 4  # group, cell, total, count
         self._best: Observations | None = None
         self._with_exemplars = with_exemplars
 
@@ -66,13 +67,9 @@ class Timeline:
 
     def add(self, seen: Observations) -> None:
         """Count the observations of one part."""
-        group, cell, total, count = self._counted
-        self._counted = _summed(
-            np.concatenate((group, seen.group)),
-            np.concatenate((cell, seen.cell)),
-            np.concatenate((total, seen.value)),
-            np.concatenate((count, np.ones(len(seen.group), np.int64))),
-        )
+        added = sum_by((seen.group, seen.cell), seen.value, seen.count)
+        group, cell, total, count = map(np.concatenate, zip(self._counted, added, strict=True))
+        self._counted = sum_by((group, cell), total, count)
 
     def suggest(self, seen: Observations) -> None:
         """Offer these observations as exemplars. Only the largest observation in each cell is retained."""
@@ -141,16 +138,6 @@ def largest(seen: Observations) -> Observations:
     return seen.take(order[first])
 
 
-def _summed(group: I64, cell: I64, total: I64, count: I64) -> tuple[I64, I64, I64, I64]:
-    """Sum the entries with the same group and cell. The result is sorted by group, then by cell."""
-    if not len(group):
-        return group, cell, total, count
-    order = np.lexsort((cell, group))
-    group, cell = group[order], cell[order]
-    first = np.flatnonzero(np.concatenate(([True], (group[1:] != group[:-1]) | (cell[1:] != cell[:-1]))))
-    return group[first], cell[first], np.add.reduceat(total[order], first), np.add.reduceat(count[order], first)
-
-
 def _joined(first: Observations, second: Observations) -> Observations:
     columns = (
         np.concatenate((getattr(first, name), getattr(second, name))) for name in Observations.__slots__
@@ -158,12 +145,12 @@ def _joined(first: Observations, second: Observations) -> Observations:
     return Observations(*columns)
 
 
-def add_points(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline) -> int:
+def add_points(request: ReadRequest, part: RowSource, rows: Rows, timeline: Timeline) -> int:
     """Add each row's total to its step, and return the number of rows counted."""
     counted = 0
     for seen in _observed(request, part, rows, ExemplarKind.INDIVIDUAL, timeline):
         timeline.add(seen)
-        counted += len(seen.cell)
+        counted += int(seen.count.sum())
         if request.exemplars is ExemplarKind.INDIVIDUAL:
             timeline.suggest(seen)
     if request.exemplars is ExemplarKind.SPAN:
@@ -172,7 +159,7 @@ def add_points(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline)
     return counted
 
 
-def add_to_heatmap(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline) -> int:
+def add_to_heatmap(request: ReadRequest, part: RowSource, rows: Rows, timeline: Timeline) -> int:
     """Count each row, or each of its spans, in its step and value bucket. Return the number of rows."""
     floors = np.array(request.floors, np.int64)
     for seen in _observed(request, part, rows, request.counted, timeline):
@@ -186,7 +173,7 @@ def add_to_heatmap(request: ReadRequest, part: Part, rows: Rows, timeline: Timel
     return len(rows)
 
 
-def values_of(request: ReadRequest, part: Part, rows: Rows) -> tuple[int, int] | None:
+def values_of(request: ReadRequest, part: RowSource, rows: Rows) -> tuple[int, int] | None:
     """Return the smallest and the largest value in a heatmap of these rows, or None if it would have no values."""
     nowhere = Timeline((), with_exemplars=False)
     low, high = [], []
@@ -198,17 +185,18 @@ def values_of(request: ReadRequest, part: Part, rows: Rows) -> tuple[int, int] |
 
 
 def _observed(
-    request: ReadRequest, part: Part, rows: Rows, kind: ExemplarKind, timeline: Timeline
+    request: ReadRequest, part: RowSource, rows: Rows, kind: ExemplarKind, timeline: Timeline
 ) -> Iterator[Observations]:
     """Yield batches of observations, with one entry per row or span that has a value."""
-    series, of_row = np.unique(rows.series, return_inverse=True)
-    group, others = timeline.numbers(part.series, series.astype(np.int64))
+    series, of_row = distinct(rows.series)
+    group, others = timeline.numbers(part.series, series)
     step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
     for at, value, span, trace in _values(request, part, rows, kind):
         yield Observations(
             group=group[of_row[at]],
             cell=step[at],
             value=value,
+            count=rows.profiles[at],
             series=others[of_row[at]],
             time_ns=rows.time_ns[at],
             id_hi=rows.id_hi[at],
@@ -218,7 +206,9 @@ def _observed(
         )
 
 
-def _values(request: ReadRequest, part: Part, rows: Rows, kind: ExemplarKind) -> Iterator[tuple[I64, I64, U64, U64]]:
+def _values(
+    request: ReadRequest, part: RowSource, rows: Rows, kind: ExemplarKind
+) -> Iterator[tuple[I64, I64, U64, U64]]:
     """Yield batches of (row index, value, span, trace) columns."""
     if kind is ExemplarKind.SPAN:
         for spans in part.span_totals(rows.row_index, request.choice):

@@ -11,8 +11,8 @@ import pyarrow.parquet as pq
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError, reading
+from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.reader import Block
-from ingest.storage.block.writer import footer_checksum
 from ingest.storage.metrics.block import SampleBlock
 
 
@@ -71,7 +71,7 @@ def _counted(block: Block) -> tuple[U64, I64]:
     rows_read = samples_read = 0
     for group in range(len(groups.extents)):
         rows = groups.rows(group)
-        samples_read += len(groups.samples(group).value)
+        samples_read += int(groups.sample_groups(group, groups.samples(group)).size.sum())
         rows_read += len(rows.series)
         for sums, column in zip(found, (np.ones(len(rows.series), np.uint64), rows.id_hi, rows.id_lo), strict=True):
             np.add.at(sums, rows.series, column)

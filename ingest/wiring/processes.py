@@ -35,7 +35,9 @@ from ingest.adapters.read_path.write_times import WriteTimes
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, write_queue
 from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
+from ingest.adapters.write_path.format_schedule import FormatSchedule
 from ingest.adapters.write_path.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.write_path.redis_acks import AckReader
 from ingest.adapters.write_path.redis_limits import RedisLimits
@@ -68,6 +70,7 @@ from ingest.wiring import tenants
 from ingest.wiring.once import once as _once
 from ingest.wiring.once import override as _override
 from ingest.wiring.symbolization import get_native_names
+from ingest.wiring.tenants import get_redis_of_copies
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 
@@ -172,6 +175,8 @@ def get_catalogue() -> OrmCatalogue:
 
 
 def _build_distributor() -> Distributor:
+    formats = FormatSchedule(RedisCopy(get_redis_of_copies(), "storage_format", int))
+    formats.start()
     return Distributor(
         get_placement(),
         get_batcher(),
@@ -184,6 +189,7 @@ def _build_distributor() -> Distributor:
         get_shared_limits(),
         hash_seed=secrets.randbits(63),
         totals=RedisTotals(_redis(REDIS_TIMEOUT_SECONDS)),
+        label_sets_from_ns=formats.label_sets_from_ns,
     )
 
 

@@ -15,7 +15,8 @@ from phlareweb.archive.location import BucketLocation
 
 META: Final = "meta.json"
 #: The supported ``meta.json`` versions of profile blocks.
-_VERSIONS: Final = (1, 2, 3)
+_VERSIONS: Final = (1, 2, 3, 7)
+_WITH_LABEL_SETS: Final = 7
 _WITH_HISTOGRAMS: Final = 6
 _OF_METRICS: Final = (4, 5, _WITH_HISTOGRAMS)
 #: Matches the ``meta.json`` of a block under its tenant's folder. Deeper paths are excluded: in a data directory
@@ -40,6 +41,7 @@ class StoredBlock:
     size_bytes: int
     is_of_metrics: bool
     has_histograms: bool = False
+    has_label_sets: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +96,7 @@ def _block(meta: Any, folder: str) -> StoredBlock:
         sum(int(file["size_bytes"]) for file in meta["files"]),
         meta["version"] in _OF_METRICS,
         meta["version"] == _WITH_HISTOGRAMS,
+        meta["version"] == _WITH_LABEL_SETS,
     )
 
 

@@ -135,7 +135,11 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     _create_metrics(connection, place, wanted, [part for part in parts if part.block.is_of_metrics])
     parts = [part for part in parts if not part.block.is_of_metrics]
     connection.register("series_file", dataset(place, "series", parts))
-    connection.execute(views.SERIES.format(chosen=_chosen(wanted)))
+    labelled = [part for part in parts if part.block.has_label_sets]
+    connection.register("label_sets", dataset(place, "label_sets", labelled))
+    connection.execute(views.SENDERS.format(chosen=_chosen(wanted)))
+    connection.execute(views.LABELLED_SERIES)
+    connection.execute(views.SERIES)
     stacks = parts
     if wanted.service is not None or wanted.profile_type is not None:
         parts = _matching(connection, parts)
@@ -146,7 +150,8 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
         connection.register(name, dataset(place, name, whole))
     has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
-    connection.execute(views.PROFILES.format(rows=" UNION ALL ".join(rows).format(range=_in_range(wanted))))
+    profiles = views.LABELLED_PROFILES if labelled else views.PROFILES
+    connection.execute(profiles.format(rows=" UNION ALL ".join(rows).format(range=_in_range(wanted))))
     connection.execute(views.SAMPLES)
     connection.execute(views.GAUGES)
     connection.execute(views.STACKS)
@@ -215,7 +220,7 @@ def _quoted(value: str) -> str:
 
 def _matching(connection: Any, parts: Sequence[BlockSlice]) -> list[BlockSlice]:
     """Return the blocks that contain selected series, narrowed to the row groups of those series."""
-    found = connection.execute("SELECT block, min(series_index), max(series_index) FROM series GROUP BY block")
+    found = connection.execute("SELECT block, min(series_index), max(series_index) FROM senders GROUP BY block")
     ranges = {number: (first, last) for number, first, last in found.fetchall()}
     return [
         BlockSlice(part.number, part.block, "series_index", *ranges[part.number])

@@ -38,11 +38,16 @@ def schemas() -> Mapping[str, Any]:
             ("duration_ns", pa.int64()), ("period", pa.int64()), ("total_value", pa.int64()),
             ("stack_ids", pa.list_(pa.uint32())), ("values", pa.list_(pa.int64())),
             ("span_ids", pa.list_(pa.uint64())), ("trace_ids", pa.list_(pa.binary(16))),
+            ("label_set_ids", pa.list_(pa.uint32())), ("label_set_sizes", pa.list_(pa.uint32())),
         ],
         "series": [
             ("series_index", pa.uint32()), ("fingerprint", pa.uint64()), ("profile_type", pa.string()),
             ("service_name", pa.string()), ("labels", pa.map_(pa.string(), pa.string())), ("rows", pa.int64()),
             ("min_time_ns", pa.int64()), ("max_time_ns", pa.int64()),
+            ("label_set_ids", pa.list_(pa.uint32())), ("label_set_rows", pa.list_(pa.uint32())),
+        ],
+        "label_sets": [
+            ("label_set_id", pa.uint32()), ("fingerprint", pa.uint64()), ("labels", pa.map_(pa.string(), pa.string())),
         ],
         "stacks": [("stack_id", pa.uint32()), ("parent_id", pa.uint32()), ("location_id", pa.uint32())],
         "locations": [

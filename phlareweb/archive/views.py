@@ -13,29 +13,70 @@ PROFILES: Final = """
 CREATE VIEW profiles AS
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
        p.duration_ns, p.period, p.total_value, p.profile_id, p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
-FROM ({rows}) p JOIN series s USING (block, series_index)
+FROM ({rows}) p JOIN senders s USING (block, series_index)
+"""
+
+#: Like ``PROFILES``, if blocks have label sets: each sample group is a profile. Its id is derived as in
+#: ``ingest.profiles.labels.sample_labels``.
+LABELLED_PROFILES: Final = """
+CREATE VIEW profiles AS
+WITH sized AS (SELECT *, coalesce(label_set_sizes, [len("values")]) AS sizes FROM ({rows})),
+bounded AS (SELECT *, list_transform(sizes, lambda size, i: list_sum(sizes[:i])::BIGINT) AS ends FROM sized),
+grouped AS (
+    SELECT block, series_index, profile_id, time_ns, duration_ns, period,
+           unnest(coalesce(label_set_ids, [0])) AS label_set_id,
+           unnest(list_transform(ends, lambda last, i: stack_ids[last - sizes[i] + 1 : last])) AS stack_ids,
+           unnest(list_transform(ends, lambda last, i: "values"[last - sizes[i] + 1 : last])) AS "values",
+           unnest(list_transform(ends, lambda last, i: span_ids[last - sizes[i] + 1 : last])) AS span_ids,
+           unnest(list_transform(ends, lambda last, i: trace_ids[last - sizes[i] + 1 : last])) AS trace_ids
+    FROM bounded
+)
+SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
+       p.duration_ns, p.period, list_sum(p."values")::BIGINT AS total_value,
+       xor(p.profile_id::BIT, unhex(printf('%032x', s.label_set_fingerprint % (1::UBIGINT << 48)))::BIT)::BLOB
+           AS profile_id,
+       p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
+FROM grouped p JOIN labelled_series s USING (block, series_index, label_set_id)
 """
 
 #: Rows of blocks that overlap no other block in time.
 ALONE: Final = "SELECT * FROM alone_rows WHERE {range}"
 
-#: Rows of overlapping blocks. Of several replicas of a profile, the one in the lowest-numbered block is used.
+#: Rows of overlapping blocks. Of several replicas of a profile, the most recently compacted one is used, because a
+#: retention rule may have moved some of its samples to other rows.
 SHARED: Final = """
 SELECT r.* FROM shared_rows r SEMI JOIN (
-    SELECT min(block) AS block, arg_min(series_index, block) AS series_index, time_ns, profile_id
-    FROM shared_rows JOIN series USING (block, series_index)
+    SELECT arg_max(block, (level, block)) AS block, arg_max(series_index, (level, block)) AS series_index, time_ns,
+           profile_id
+    FROM shared_rows JOIN senders USING (block, series_index)
     WHERE {range}
     GROUP BY tenant, fingerprint, time_ns, profile_id
 ) one USING (block, series_index, time_ns, profile_id)
 WHERE {range}
 """
 
-SERIES: Final = """
-CREATE VIEW series AS
-SELECT b.tenant, f.*, split_part(f.profile_type, ':', 2) AS type
+SENDERS: Final = """
+CREATE VIEW senders AS
+SELECT b.tenant, b.level, f.*, split_part(f.profile_type, ':', 2) AS type
 FROM series_file f JOIN blocks b USING (block)
 WHERE {chosen}
 """
+
+#: One row per stored series and set of sample labels.
+LABELLED_SERIES: Final = """
+CREATE VIEW labelled_series AS
+SELECT s.tenant, block, s.series_index, xor(s.fingerprint, coalesce(l.fingerprint, 0)) AS fingerprint, s.profile_type,
+       s.service_name, map_from_entries(list_sort(list_concat(map_entries(s.labels), map_entries(l.labels)))) AS labels,
+       s.groups AS rows, s.min_time_ns, s.max_time_ns, s.type, label_set_id,
+       coalesce(l.fingerprint, 0) AS label_set_fingerprint
+FROM (
+    SELECT * EXCLUDE (label_set_ids, label_set_rows), unnest(coalesce(label_set_ids, [0])) AS label_set_id,
+           unnest(coalesce(label_set_rows, [rows])) AS groups
+    FROM senders
+) s LEFT JOIN label_sets l USING (block, label_set_id)
+"""
+
+SERIES: Final = "CREATE VIEW series AS SELECT * EXCLUDE (label_set_id, label_set_fingerprint) FROM labelled_series"
 
 #: One row per gauge profile, with the duration for which its value applies, in nanoseconds. This reimplements
 #: ``ingest.profiles.gauges`` in SQL, because archives are read without NumPy. A test compares the two.
@@ -171,7 +212,7 @@ nodes AS MATERIALIZED (
     SELECT block, stack_id, parent_id, names FROM stack_nodes JOIN frames USING (block, location_id)
 ),
 way AS (
-    SELECT DISTINCT block, 0::UINTEGER AS stack_id, []::VARCHAR[] AS functions FROM series
+    SELECT DISTINCT block, 0::UINTEGER AS stack_id, []::VARCHAR[] AS functions FROM senders
     UNION ALL
     SELECT n.block, n.stack_id, list_concat(w.functions, n.names)
     FROM way w JOIN nodes n ON n.block = w.block AND n.parent_id = w.stack_id

@@ -105,9 +105,11 @@ class Process:
 
 def plan(options: Options) -> list[Process]:
     """Return the processes to run, in display order."""
+    # With the embedded Redis, the installation has no other processes that could still run an earlier version.
+    finish = ["--finish-upgrade"] if options.redis_command else []
     processes = [
         *([_fork_server()] if options.can_fork else []),
-        *([_task("migrate", "migrate", "--verbosity", "0", "--skip-checks")] if options.must_migrate else []),
+        *([_task("migrate", "migrate", "--verbosity", "0", "--skip-checks", *finish)] if options.must_migrate else []),
         *([_kernels()] if options.must_compile else []),
         *([_task("static", "collect_static")] if options.must_collect else []),
         _web(options),

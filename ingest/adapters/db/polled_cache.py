@@ -29,7 +29,7 @@ class PolledCache(ABC, Generic[T]):
 
     _known: object | None = None  #: last result; replaced atomically, so readers need no lock
 
-    def __init__(self, name: str, period_seconds: float, failures: Counter, copy: RedisCopy[T] | None) -> None:
+    def __init__(self, name: str, period_seconds: float, failures: Counter | None, copy: RedisCopy[T] | None) -> None:
         """Create the cache. ``name`` is the prefix of log events. If ``copy`` is None, there is no fallback
         to Redis.
         """
@@ -67,7 +67,8 @@ class PolledCache(ABC, Generic[T]):
         try:
             self._poll()
         except DatabaseError as error:
-            self._failures.inc()
+            if self._failures is not None:
+                self._failures.inc()
             self._exchange(is_fresh=False)
             if not self._is_failing:
                 self._is_failing = True

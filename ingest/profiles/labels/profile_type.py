@@ -35,8 +35,8 @@ class ProfileType:
 
     @property
     def is_cpu_time(self) -> bool:
-        """Whether the values are CPU time, regardless of the profiler."""
-        return (self.sample_type, self.sample_unit) == ("cpu", "nanoseconds")
+        """Whether the values are CPU time, regardless of the profiler. ``call_samples`` only repeats some of it."""
+        return (self.sample_type, self.sample_unit) == ("cpu", "nanoseconds") and self.name != "call_samples"
 
     @property
     def is_gauge(self) -> bool:

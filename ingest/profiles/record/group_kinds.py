@@ -13,8 +13,9 @@ import numpy as np
 from ingest.profiles.record.record_columns import RecordError, cut
 from ingest.profiles.stacks.columns import Labels, SampleType
 
-#: Entries in the cache, and the maximum string bytes per entry. A full cache takes about 20 MB.
-_CACHE_SIZE, _MAX_CACHED_BYTES = 4096, 1024
+#: Entries in the cache, and the maximum string bytes per entry. A full cache takes about 30 MB for
+#: typical labels. A profiled Python process needs about ten entries.
+_CACHE_SIZE, _MAX_CACHED_BYTES = 16_384, 1024
 
 #: Labels, sample types and period type of a group.
 Kind = tuple[Labels, tuple[SampleType, ...], SampleType]

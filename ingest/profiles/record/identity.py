@@ -7,9 +7,11 @@ deduplicated everywhere: in heads, WALs, blocks and query results.
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from hashlib import blake2b
 
-from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.labels.sample_labels import BETWEEN_SETS, GROUP_ID_MASK, LabelSet
+from ingest.profiles.stacks.columns import U64, Labels
 
 #: Bytes of a profile id.
 PROFILE_ID_BYTES = 16
@@ -34,6 +36,23 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
     digest = series.copy()
     digest.update(_TAIL.pack(time_ns, digest_hi, digest_lo))
     return digest.digest()
+
+
+def labelled_profile_id(series: blake2b, time_ns: int, label_sets: Sequence[LabelSet], digests: U64) -> bytes:
+    """Return the id of a profile with sample labels. ``digests`` (uint64[G, 2]) covers the samples of each group."""
+    encoded = [one.encoded for one in label_sets]
+    order = sorted(range(len(encoded)), key=encoded.__getitem__)
+    digest = series.copy()
+    digest.update(_TAIL.pack(time_ns, len(order), 0) + digests.take(order, axis=0).tobytes())
+    digest.update(BETWEEN_SETS.join(map(encoded.__getitem__, order)))
+    return digest.digest()
+
+
+def group_id_texts(profile_id: bytes, label_sets: Sequence[LabelSet]) -> tuple[str, ...]:
+    """Return the ids under which queries see the groups of a profile, formatted like :func:`id_text`."""
+    prefix, _, last = id_text(profile_id).rpartition("-")
+    bits = int(last, 16)
+    return tuple([f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in label_sets])
 
 
 def series_digest(tenant: str, labels: Labels) -> blake2b:

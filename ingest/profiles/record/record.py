@@ -6,7 +6,7 @@ merged query result. Both consist of an 80-byte header, a body of columns
 
     offset  bytes  field
          0      4  magic: PWRP push record, PWRS stack profile record
-         4      2  version: 1, or 2 for a push record whose samples have trace ids
+         4      2  version: 1; a push record adds 1 if its samples have trace ids, and 2 if it has label sets
          6      2  flags: bit 0 is set if the body is a zstd frame
          8      4  stored body size, without the padding
         12      4  CRC-32 of everything else: header without this field, stored body, padding
@@ -32,6 +32,7 @@ import numpy as np
 import pyarrow as pa
 from isal.isal_zlib import crc32
 
+from ingest.profiles.labels.sample_labels import BETWEEN_SETS, LabelSet, decode_label_sets
 from ingest.profiles.record.body_kernels import FAULTS
 from ingest.profiles.record.group_kinds import Kind, read_kinds
 from ingest.profiles.record.record_columns import (
@@ -71,6 +72,8 @@ HISTOGRAMS_VERSION = 2
 VERSION = 1
 #: Version of a push record with trace ids. Other records are still written as version 1, for older readers.
 TRACES_VERSION = 2
+#: Versions of a push record whose groups belong to one profile and series, without and with trace ids.
+LABEL_SETS_VERSION, LABEL_SETS_TRACES_VERSION = 3, 4
 
 _FLAG_ZSTD = 1
 _START = struct.Struct("<4sHHI")
@@ -100,10 +103,11 @@ class PackedPush(NamedTuple):
 
     tenant: str
     symbols: Symbols | PackedSymbols
-    kinds: tuple[Kind, ...]  #: one per group
+    kinds: tuple[Kind, ...]  #: one per profile id
     profile_ids: tuple[bytes, ...]
     times_ns: tuple[int, ...]
     samples: SampleColumns
+    label_sets: tuple[LabelSet, ...] = ()  #: one per group if the groups share their profile id
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,24 +118,46 @@ class PushRecord:
     received_ns: int
     symbols: Symbols
     groups: tuple[ProfileGroup, ...]
+    label_sets: tuple[LabelSet, ...] = ()
 
     def packed(self) -> PackedPush:
         """Return the record as a :class:`PackedPush`, the form that an ingester's in-memory head consumes."""
-        kinds = tuple([(group.labels, group.sample_types, group.period_type) for group in self.groups])
-        ids = tuple([group.profile_id for group in self.groups])
-        times_ns = tuple([group.time_ns for group in self.groups])
-        return PackedPush(self.tenant, self.symbols, kinds, ids, times_ns, _sample_columns(self.groups))
+        profiles = self.groups[:1] if self.label_sets else self.groups
+        kinds = tuple([(group.labels, group.sample_types, group.period_type) for group in profiles])
+        ids = tuple([group.profile_id for group in profiles])
+        times_ns = tuple([group.time_ns for group in profiles])
+        return PackedPush(
+            self.tenant, self.symbols, kinds, ids, times_ns, _sample_columns(self.groups), self.label_sets
+        )
 
 
-def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Sequence[ProfileGroup]) -> bytes:
-    """Encode a profile as a push record.
+def encode_record(
+    tenant: str, received_ns: int, symbols: Symbols, groups: Sequence[ProfileGroup], label_sets: Sequence[LabelSet] = ()
+) -> bytes:
+    """Encode a profile as a push record. With ``label_sets``, one per group, the groups may differ only in samples.
 
     The columns must follow the conventions of :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here
     (``ValueError``). Raises :class:`RecordError` if the profile exceeds the record size limits.
     """
-    texts = text_columns(tenant, [(group.labels, group.sample_types, group.period_type) for group in groups])
-    content = RecordContent(symbols=symbols, **_sample_columns(groups)._asdict(), **texts._asdict())
-    return _encode(PUSH_MAGIC, received_ns, content, len(groups))
+    kinds = [(group.labels, group.sample_types, group.period_type) for group in groups]
+    samples = _sample_columns(groups)
+    texts = text_columns(tenant, kinds[:1] if label_sets else kinds)
+    if label_sets:
+        texts = with_label_sets(texts, len(groups[0].labels), label_sets)
+        samples.group_counts[4::4] = 0
+    content = RecordContent(symbols=symbols, **samples._asdict(), **texts._asdict())
+    return _encode(PUSH_MAGIC, received_ns, content, len(groups), bool(label_sets))
+
+
+def with_label_sets(first: TextColumns, label_count: int, label_sets: Sequence[LabelSet]) -> TextColumns:
+    """Extend the string columns of a record's first group by the other groups' types, and by all label sets."""
+    encoded = BETWEEN_SETS.join([one.encoded for one in label_sets])
+    refs = bytearray(first.refs.data) + first.refs[2 * label_count :].tobytes() * (len(label_sets) - 1)
+    return TextColumns(
+        text_lengths=np.array([*first.text_lengths.tolist(), len(encoded)], np.uint32),
+        refs=np.frombuffer(refs, np.uint32),
+        text_bytes=np.frombuffer(first.text_bytes.tobytes() + encoded, np.uint8),
+    )
 
 
 def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
@@ -154,19 +180,21 @@ def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
 def decode_record(data: Buffer) -> PushRecord:
     """Decode a push record into new writable arrays. Raises :class:`RecordError` for invalid data."""
     received_ns, counts, content = _decode(PUSH_MAGIC, data)
-    tenant, groups = _groups(content, counts)
-    return PushRecord(tenant, received_ns, content.symbols, groups)
+    texts = TextColumns(content.text_lengths, content.refs, content.text_bytes)
+    tenant, kinds, label_sets = _kinds(data, content.group_counts, texts, counts)
+    groups = _groups(content, kinds * len(label_sets) or kinds)
+    return PushRecord(tenant, received_ns, content.symbols, groups, label_sets)
 
 
 def decode_packed(data: Buffer) -> PackedPush:
     """Decode a push record into the packed form for a head. Raises :class:`RecordError` for invalid data."""
     _, counts, body = _read_body(PUSH_MAGIC, data)
     symbols, samples, texts = unpack_packed(body, counts)
-    tenant, kinds = _kinds(samples.group_counts, texts, counts)
+    tenant, kinds, label_sets = _kinds(data, samples.group_counts, texts, counts)
     ids = samples.profile_ids.tobytes()
-    profile_ids = tuple([ids[at : at + 16] for at in range(0, len(ids), 16)])
+    profile_ids = tuple([ids[at : at + 16] for at in range(0, 16 * len(kinds), 16)])
     times_ns = tuple(samples.group_words[: len(kinds)].tolist())
-    return PackedPush(tenant, symbols, kinds, profile_ids, times_ns, samples)
+    return PackedPush(tenant, symbols, kinds, profile_ids, times_ns, samples, label_sets)
 
 
 def record_tenant(data: Buffer) -> str:
@@ -222,7 +250,9 @@ def iter_records(data: Buffer) -> Iterator[memoryview]:
         rest = rest[size:]
 
 
-def _encode(magic: bytes, received_ns: int, content: RecordContent, group_count: int) -> bytes:
+def _encode(
+    magic: bytes, received_ns: int, content: RecordContent, group_count: int, has_label_sets: bool = False
+) -> bytes:
     symbols = content.symbols
     counts = Counts(
         strings=symbols.string_count,
@@ -242,10 +272,10 @@ def _encode(magic: bytes, received_ns: int, content: RecordContent, group_count:
         traces=len(content.traces),
     )
     check_counts(counts)
-    return frame_body(magic, received_ns, counts, pack_body(content, counts))
+    return frame_body(magic, received_ns, counts, pack_body(content, counts), has_label_sets)
 
 
-def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> bytes:
+def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any, has_label_sets: bool = False) -> bytes:
     """Build a record from a body of ``counts.body_bytes`` bytes: compress it, and add the header and padding."""
     stored_bytes, flags = len(body), 0
     if stored_bytes >= _MIN_ZSTD_BYTES:
@@ -253,6 +283,8 @@ def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> byt
         if len(compressed) < stored_bytes:
             body, stored_bytes, flags = compressed, len(compressed), _FLAG_ZSTD
     version = TRACES_VERSION if counts.traces else VERSION
+    if has_label_sets:
+        version = LABEL_SETS_TRACES_VERSION if counts.traces else LABEL_SETS_VERSION
     start = _START.pack(magic, version, flags, stored_bytes)
     end = _RECEIVED.pack(received_ns) + COUNTS.pack(*counts[:HEADER_COUNTS])
     padding = bytes(-stored_bytes % 8)
@@ -269,6 +301,8 @@ def _record_bytes(data: memoryview) -> int:
         raise RecordError(f"magic is {magic!r}")
     known = version == VERSION or (magic, version) in (
         (PUSH_MAGIC, TRACES_VERSION),
+        (PUSH_MAGIC, LABEL_SETS_VERSION),
+        (PUSH_MAGIC, LABEL_SETS_TRACES_VERSION),
         (SAMPLES_MAGIC, HISTOGRAMS_VERSION),
     )
     if not known or flags not in (0, _FLAG_ZSTD):
@@ -299,7 +333,7 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
         raise RecordError("checksum does not match")
     (received_ns,) = _RECEIVED.unpack_from(view, _CRC_END)
     counts = Counts(*COUNTS.unpack_from(view, _CRC_END + _RECEIVED.size))
-    if version == TRACES_VERSION:
+    if version in (TRACES_VERSION, LABEL_SETS_TRACES_VERSION):
         counts = counts._replace(traces=2 * counts.samples)
     body_bytes = check_counts(counts)
     stored = view[HEADER_BYTES : HEADER_BYTES + stored_bytes]
@@ -317,19 +351,30 @@ def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
     return received_ns, counts, body
 
 
-def _kinds(group_counts: U32, texts: TextColumns, counts: Counts) -> tuple[str, tuple[Kind, ...]]:
-    """Return the tenant of a push record, and the labels and types of each of its groups."""
+def _kinds(
+    record: Buffer, group_counts: U32, texts: TextColumns, counts: Counts
+) -> tuple[str, tuple[Kind, ...], tuple[LabelSet, ...]]:
+    """Return the tenant of a push record, the labels and types of each of its profiles, and its label sets."""
     if not counts.groups and counts.values:
         raise RecordError(FAULTS[13])
     per_group = group_counts.tolist()
-    shapes = tuple(zip(per_group[::4], per_group[1::4], strict=True))
-    return read_kinds(texts.text_bytes.tobytes(), texts.text_lengths.tobytes(), texts.refs.tobytes(), shapes)
+    labels, types = per_group[::4], per_group[1::4]
+    text, lengths, refs = texts.text_bytes.tobytes(), texts.text_lengths.tobytes(), texts.refs.tobytes()
+    if _START.unpack_from(record)[1] < LABEL_SETS_VERSION:
+        return *read_kinds(text, lengths, refs, tuple(zip(labels, types, strict=True))), ()
+    end = max(0, len(text) - int.from_bytes(lengths[-4:], "little"))
+    if text.count(BETWEEN_SETS, end) + 1 != counts.groups or len(set(types)) != 1:
+        raise RecordError("the label sets do not match the groups")
+    try:
+        label_sets = decode_label_sets(text[end:].split(BETWEEN_SETS))
+    except ValueError as error:
+        raise RecordError("a label set is not a list of names and values in UTF-8") from error
+    first_refs = refs[: 8 * (labels[0] + types[0] + 1)]
+    return *read_kinds(text[:end], lengths[:-4], first_refs, ((labels[0], types[0]),)), label_sets
 
 
-def _groups(content: RecordContent, counts: Counts) -> tuple[str, tuple[ProfileGroup, ...]]:
-    """Return tenant and groups of a push record."""
-    texts = TextColumns(content.text_lengths, content.refs, content.text_bytes)
-    tenant, kinds = _kinds(content.group_counts, texts, counts)
+def _groups(content: RecordContent, kinds: Sequence[Kind]) -> tuple[ProfileGroup, ...]:
+    """Return the groups of a push record."""
     per_group = content.group_counts.reshape(-1, 4).tolist()
     words = content.group_words.reshape(3, -1).tolist()
     ids = content.profile_ids.tobytes()
@@ -356,7 +401,7 @@ def _groups(content: RecordContent, counts: Counts) -> tuple[str, tuple[ProfileG
         sample += sample_count
         value += type_count * sample_count
         span += span_count
-    return tenant, tuple(groups)
+    return tuple(groups)
 
 
 def _traces_of(traces: U64, first: int, count: int) -> U64:

@@ -7,11 +7,13 @@ import numpy as np
 from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U32, U64
 
+_INSERTION_SORT_SAMPLES = 48
+
 
 @kernel
 def arrange_samples(
-    rows: I64,
-    sample_offsets: I64,
+    starts: I64,
+    sizes: U32,
     node: U32,
     value: I64,
     span: U64,
@@ -23,27 +25,34 @@ def arrange_samples(
     out_span: U64,
     out_trace: U64,
 ) -> int:
-    """Copy the samples of ``rows`` to the output arrays, and return the number of samples written.
+    """Copy groups of samples to the output arrays, and return the number of samples written.
 
-    Within each row, samples are sorted by the node number that ``node_map`` gives them. Adjacent samples with the same
-    node, span and trace are summed. ``out_offsets`` is int64[len(rows) + 1]; the other outputs must be large enough for
-    all samples of these rows. ``span`` and ``out_span`` are either both empty or both full-sized, and so are ``trace``
+    Within each group, samples are sorted by the node number that ``node_map`` gives them. Neighbours with the same
+    node, span and trace are summed. ``out_offsets`` is int64[groups + 1]; the other outputs must be large enough for
+    all samples of the groups. ``span`` and ``out_span`` are either both empty or both full-sized, and so are ``trace``
     and ``out_trace``.
     """
     longest = np.int64(0)
-    for i in range(len(rows)):
-        longest = max(longest, sample_offsets[rows[i] + 1] - sample_offsets[rows[i]])
+    for size in sizes:
+        longest = max(longest, size)
     keys = np.empty(longest, np.uint64)
     with_spans = len(out_span) > 0
     with_traces = len(out_trace) > 0
     used = 0
     out_offsets[0] = 0
-    for i in range(len(rows)):
-        start = sample_offsets[rows[i]]
-        count = sample_offsets[rows[i] + 1] - start
+    for i in range(len(starts)):
+        start, count = starts[i], np.int64(sizes[i])
+        is_sorted = True
         for j in range(count):
             keys[j] = (np.uint64(node_map[node[start + j]]) << np.uint64(32)) | np.uint64(j)
-        keys[:count].sort()
+            # Most groups have a few samples, for which an insertion sort is several times faster.
+            at = j
+            while at > 0 and keys[at - 1] > keys[at] and j < _INSERTION_SORT_SAMPLES:
+                keys[at - 1], keys[at] = keys[at], keys[at - 1]
+                at -= 1
+            is_sorted &= j == 0 or keys[j - 1] < keys[j]
+        if not is_sorted:
+            keys[:count].sort()
         first = used
         for j in range(count):
             new_node = np.uint32(keys[j] >> np.uint64(32))
@@ -61,7 +70,7 @@ def arrange_samples(
                 if with_spans:
                     out_span[used] = span[source]
                 if with_traces:
-                    out_trace[used] = trace[source]
+                    out_trace[used, 0], out_trace[used, 1] = trace[source, 0], trace[source, 1]
                 used += 1
         out_offsets[i + 1] = used
     return used
@@ -72,5 +81,5 @@ def warm_up() -> None:
     u32, i64, u64 = np.zeros(1, np.uint32), np.zeros(1, np.int64), np.zeros(1, np.uint64)
     offsets, trace = np.array([0, 1], np.int64), np.zeros((1, 2), np.uint64)
     arrange_samples(
-        i64, offsets, u32, i64, u64, trace, u32, offsets.copy(), u32.copy(), i64.copy(), u64.copy(), trace.copy()
+        i64, u32, u32, i64, u64, trace, u32, offsets.copy(), u32.copy(), i64.copy(), u64.copy(), trace.copy()
     )

@@ -28,10 +28,13 @@ SAMPLES_VERSION: Final = 4
 RULED_SAMPLES_VERSION: Final = 5
 #: Version 6 is a metrics block with a second file for native histograms. ``retention_rule`` is optional.
 HISTOGRAMS_VERSION: Final = 6
+#: Version 7 is a profile block with ``label_sets.parquet``. ``out_of_order`` and ``retention_rule`` are optional.
+LABEL_SETS_VERSION: Final = 7
 _OF_SAMPLES: Final = (SAMPLES_VERSION, RULED_SAMPLES_VERSION, HISTOGRAMS_VERSION)
-_VERSIONS: Final = (META_VERSION, OUT_OF_ORDER_VERSION, RULE_VERSION, *_OF_SAMPLES)
+_VERSIONS: Final = (META_VERSION, OUT_OF_ORDER_VERSION, RULE_VERSION, *_OF_SAMPLES, LABEL_SETS_VERSION)
 #: Owner of compacted blocks, which contain the deduplicated profiles of all replicas.
 COMPACTED: Final = "(compacted)"
+
 #: Schema version of each file, so that the files can change independently.
 FORMATS: Final[dict[str, int]] = {
     "profiles.parquet": 1,
@@ -43,6 +46,9 @@ FORMATS: Final[dict[str, int]] = {
 }
 #: Schema versions of a block with trace ids. Other blocks still use ``FORMATS``, for older readers.
 TRACES_FORMATS: Final[dict[str, int]] = {**FORMATS, "profiles.parquet": 2}
+#: Schema versions of a block with sample labels, without and with trace ids.
+LABEL_SETS_FORMATS: Final = {**FORMATS, "profiles.parquet": 3, "series.parquet": 2, "label_sets.parquet": 1}
+LABEL_SETS_TRACES_FORMATS: Final = {**LABEL_SETS_FORMATS, "profiles.parquet": 4}
 #: Format 2 sorts series by metric, job and labels; format 1 by metric and labels.
 SAMPLES_FORMATS: Final[dict[str, int]] = {"samples.parquet": 2}
 _SAMPLES_FORMATS_1: Final[dict[str, int]] = {"samples.parquet": 1}
@@ -98,7 +104,12 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
     @property
     def has_traces(self) -> bool:
         """Return whether samples have trace ids."""
-        return self.formats == TRACES_FORMATS
+        return self.formats in (TRACES_FORMATS, LABEL_SETS_TRACES_FORMATS)
+
+    @property
+    def has_label_sets(self) -> bool:
+        """Whether sample labels are stored beside the samples."""
+        return self.version == LABEL_SETS_VERSION
 
     @property
     def is_of_samples(self) -> bool:
@@ -169,14 +180,14 @@ def _parse(data: bytes, block: str) -> dict[str, Any]:
 def _check(meta: BlockMeta, block: str) -> None:
     if meta.ulid != block:
         raise BlockDamagedError(block, META_FILE, f"belongs to block {meta.ulid!r}")
-    if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION):
+    if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION) and not meta.has_label_sets:
         raise BlockDamagedError(
             block,
             META_FILE,
             f"format version {meta.version} does not allow the value {meta.out_of_order} for out_of_order",
         )
     is_ruled = meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)
-    if bool(meta.retention_rule) != is_ruled and meta.version != HISTOGRAMS_VERSION:
+    if bool(meta.retention_rule) != is_ruled and meta.version not in (HISTOGRAMS_VERSION, LABEL_SETS_VERSION):
         raise BlockDamagedError(
             block,
             META_FILE,
@@ -185,6 +196,8 @@ def _check(meta: BlockMeta, block: str) -> None:
     known = [SAMPLES_FORMATS, _SAMPLES_FORMATS_1] if meta.is_of_samples else [TRACES_FORMATS, FORMATS]
     if meta.version == HISTOGRAMS_VERSION:
         known = [HISTOGRAMS_FORMATS]
+    elif meta.has_label_sets:
+        known = [LABEL_SETS_TRACES_FORMATS, LABEL_SETS_FORMATS]
     if meta.formats not in known:
         raise BlockDamagedError(
             block, META_FILE, f"the formats {meta.formats} are not supported; this program reads {known[0]} and earlier"

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 import numpy as np
-import pyarrow.parquet as pq
 
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
@@ -17,21 +15,23 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile, empty_symbols, no_traces
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamagedError, reading
+from ingest.storage.block.errors import BlockDamagedError
+from ingest.storage.block.files import BlockFiles
+from ingest.storage.block.label_columns import StoredLabels
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.block.row_columns import GroupBounds, RowColumns, group_bounds, joined, read_rows
-from ingest.storage.block.row_groups import RowGroups, RowGroupSamples, read_samples
+from ingest.storage.block.row_groups import RowGroups, RowGroupSamples, read_sample_groups, read_samples
 from ingest.storage.block.sample_cache import SampleCache
-from ingest.storage.block.series_columns import COLUMNS, BlockSeries
+from ingest.storage.block.series_columns import BlockSeries
 from ingest.storage.block.stack_totals import add_totals
 from ingest.storage.block.symbol_groups import PartialSymbols, SymbolFiles
-from ingest.storage.block.symbol_tables import TEXTS, column, decoded_bytes_of_files
-from ingest.storage.block.writer import footer_checksum
+from ingest.storage.block.symbol_tables import column, decoded_bytes_of_files
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows
+from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 
 _SYMBOL_FILES: Final = (schema.STACKS, schema.LOCATIONS, schema.FUNCTIONS, schema.MAPPINGS)
@@ -62,7 +62,9 @@ class Block:
         self.meta = meta
         self._sample_cache = sample_cache
         self._lock = threading.RLock()
+        self._files = BlockFiles(directory, meta)
         self._series: BlockSeries | None = None
+        self._label_sets: StoredLabels | None = None
         self._groups: GroupBounds | None = None
         self._rows: dict[int, RowColumns] = {}
         self._symbols: tuple[PartialSymbols, ...] = ()
@@ -113,8 +115,24 @@ class Block:
         """Labels and fingerprint of each series."""
         with self._lock:
             if self._series is None:
-                self._series = self._load_series()
+                self._series = BlockSeries(self._files)
             return self._series
+
+    @property
+    def is_compacted(self) -> bool:
+        return self.meta.level > 1
+
+    @property
+    def has_label_sets(self) -> bool:
+        return self.meta.has_label_sets
+
+    @property
+    def label_sets(self) -> StoredLabels | None:
+        """The distinct sample labels, if the block has any."""
+        with self._lock:
+            if self._label_sets is None and self.has_label_sets:
+                self._label_sets = StoredLabels(self._files, schema.LABEL_SETS)
+            return self._label_sets
 
     @property
     def has_symbols(self) -> bool:
@@ -124,7 +142,7 @@ class Block:
     @property
     def memory_bytes(self) -> int:
         """Memory used by cached data."""
-        cached = self._series.memory_bytes if self._series is not None else 0
+        cached = sum(one.memory_bytes for one in (self._files, self._series, self._label_sets) if one is not None)
         cached += sum(rows.memory_bytes for rows in list(self._rows.values()))
         cached += attached.memory_bytes if (attached := self.attached) is not None else 0
         return cached + sum(one.memory_bytes for one in self._symbols) + self.results.memory_bytes
@@ -132,7 +150,8 @@ class Block:
     def forget(self) -> None:
         """Drop all cached data. The next read loads it again."""
         with self._lock:
-            self._series, self._symbols = None, ()
+            self._files = BlockFiles(self.directory, self.meta)
+            self._series, self._label_sets, self._symbols = None, None, ()
             self._groups, self._rows = None, {}
             self.attached = None
             self.results.clear()
@@ -169,7 +188,20 @@ class Block:
             columns.id_hi[index],
             columns.id_lo[index],
             columns.total[index],
+            columns.profiles[index].astype(np.int64),
         )
+
+    def sample_groups(self, row_index: I64) -> SampleGroups:
+        """Return the groups of at least one row."""
+        file = self._files.open(schema.PROFILES)
+        pieces = self._by_row_group(row_index)
+        return SampleGroups.interleaved(
+            [(at, read_sample_groups(self.meta, file, group).take(rows)) for group, at, rows in pieces]
+        )
+
+    def series_label_sets(self, series: I64) -> tuple[I64, I64]:
+        """Return the sorted (series, label set) pairs that occur in these series, without reading their rows."""
+        return self.series.label_sets(series)
 
     def digests(self, series: I64) -> SeriesDigest:
         """Return the stored digest of each series' rows, without reading the rows."""
@@ -178,15 +210,11 @@ class Block:
     def durations(self, row_index: I64) -> I64:
         """Return the duration of each of these rows. Durations are not cached, because few queries need them."""
         found = np.zeros(len(row_index), np.int64)
-        starts = self._row_bounds().starts
-        order = np.argsort(row_index, kind="stable")
-        bounds = np.searchsorted(row_index[order], starts)
-        file = self._open(schema.PROFILES)
-        with self._reading(schema.PROFILES):
-            for group in np.flatnonzero(np.diff(bounds)).tolist():
+        file = self._files.open(schema.PROFILES)
+        for group, at, rows in self._by_row_group(row_index):
+            with self._files.reading(schema.PROFILES):
                 table = file.read_row_group(group, columns=["duration_ns"], use_threads=False)
-                at = order[bounds[group] : bounds[group + 1]]
-                found[at] = column(table, "duration_ns", np.int64)[row_index[at] - starts[group]]
+                found[at] = column(table, "duration_ns", np.int64)[rows]
         return found
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
@@ -224,8 +252,8 @@ class Block:
         whole = np.flatnonzero(is_whole & (np.diff(first_rows) > 0))
         if not len(whole):
             return row_index
-        file = self._open(schema.STACKS)
-        with self._reading(schema.STACKS):
+        file = self._files.open(schema.STACKS)
+        with self._files.reading(schema.STACKS):
             known = np.searchsorted(kinds, add_totals(file, kinds[whole], node_self))
         left = np.ones(len(row_index), np.bool_)
         for first, end in zip(places[known].tolist(), places[known + 1].tolist(), strict=True):
@@ -234,24 +262,17 @@ class Block:
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Yield the samples of these rows, as one ``SampleRun`` per row group."""
-        starts = self._row_bounds().starts
-        order = np.argsort(row_index, kind="stable")
-        index = row_index[order]
-        bounds = np.searchsorted(index, starts)
         cache = None if with_spans or with_traces else self._sample_cache
         file = None
-        for group in np.flatnonzero(np.diff(bounds)).tolist():
-            check_wanted()
-            picked = index[bounds[group] : bounds[group + 1]] - starts[group]
+        for group, at, picked in self._by_row_group(row_index):
             samples = cache.get(self.part_id, group) if cache else None
             if samples is None:
-                file = file or self._open(schema.PROFILES)
+                file = file or self._files.open(schema.PROFILES)
                 samples = self._samples(file, group, with_spans, with_traces)
                 if cache:
                     cache.put(self.part_id, group, samples)
             offset = samples.offsets[picked]
             count = samples.offsets[picked + 1] - offset
-            at = order[bounds[group] : bounds[group + 1]]
             yield SampleRun(at, offset, count, samples.node, samples.value, samples.span, samples.trace)
 
     def row_groups(self) -> RowGroups:
@@ -260,15 +281,15 @@ class Block:
         The file is not memory-mapped, because the pages read from many large blocks would count towards the process's
         RSS.
         """
-        return RowGroups(self.meta, self._open(schema.PROFILES, memory_map=False))
+        return RowGroups(self.meta, self._files.open(schema.PROFILES, memory_map=False))
 
     def content(self) -> PartContent:
         """Load the whole block, with rows in (series, time, id) order."""
         every = range(len(self._row_bounds().starts) - 1)
         columns, symbols = self._row_columns(every), self.symbols()
-        file = self._open(schema.PROFILES)
+        file = self._files.open(schema.PROFILES)
         groups = [self._samples(file, group, True, True) for group in every]
-        with self._reading(schema.PROFILES):
+        with self._files.reading(schema.PROFILES):
             rest = file.read(columns=["duration_ns", "period"])
             duration_ns, period = column(rest, "duration_ns", np.int64), column(rest, "period", np.int64)
         counts = np.concatenate([np.zeros(1, np.int64), *(np.diff(group.offsets) for group in groups)])
@@ -289,6 +310,8 @@ class Block:
             sample_value=np.concatenate([nothing.astype(np.int64), *(group.value for group in groups)]),
             sample_span=np.concatenate([nothing.astype(np.uint64), *(group.span for group in groups)]),
             sample_trace=np.concatenate([no_traces(), *(group.trace for group in groups)]),
+            label_sets=self.label_sets,
+            groups=self.sample_groups(np.arange(len(columns.series))) if self.has_label_sets else None,
         )
 
     def symbols(self) -> Symbols:
@@ -319,21 +342,31 @@ class Block:
             for known in self._symbols:
                 if known.holds(first_stack, last_stack):
                     return known
-            files = SymbolFiles(self.part_id, {path: self._open(path) for path in _SYMBOL_FILES})
-            with self._reading(schema.STACKS):
+            files = SymbolFiles(self.part_id, {path: self._files.open(path) for path in _SYMBOL_FILES})
+            with self._files.reading(schema.STACKS):
                 found = read(files)
             self._symbols = (*self._symbols, found)
             return found
 
     def symbol_bytes(self) -> int:
         """Estimate the memory size of :meth:`symbols` from the Parquet footers."""
-        return decoded_bytes_of_files({path: self._open(path).metadata for path in _SYMBOL_FILES})
+        return decoded_bytes_of_files({path: self._files.open(path).metadata for path in _SYMBOL_FILES})
+
+    def _by_row_group(self, row_index: I64) -> Iterator[tuple[int, I64, I64]]:
+        """Yield each row group with some of these rows: its number, their positions, and their rows in the group."""
+        starts = self._row_bounds().starts
+        order = np.argsort(row_index, kind="stable")
+        bounds = np.searchsorted(row_index[order], starts)
+        for group in np.flatnonzero(np.diff(bounds)).tolist():
+            check_wanted()
+            at = order[bounds[group] : bounds[group + 1]]
+            yield group, at, row_index[at] - starts[group]
 
     def _row_bounds(self) -> GroupBounds:
         with self._lock:
             if self._groups is None:
-                file = self._open(schema.PROFILES)
-                with self._reading(schema.PROFILES):
+                file = self._files.open(schema.PROFILES)
+                with self._files.reading(schema.PROFILES):
                     self._groups = group_bounds(file.metadata, self.meta.stats.rows)
             return self._groups
 
@@ -341,40 +374,15 @@ class Block:
         """Return the row metadata of these row groups, which must be in ascending order."""
         with self._lock:
             missing = [group for group in groups if group not in self._rows]
-            file = self._open(schema.PROFILES) if missing else None
-            with self._reading(schema.PROFILES):
+            file = self._files.open(schema.PROFILES) if missing else None
+            with self._files.reading(schema.PROFILES):
                 for group in missing:
                     check_wanted()
-                    self._rows[group] = read_rows(file, group, self.meta.stats.series)
+                    self._rows[group] = read_rows(file, group, self.meta.stats.series, self.has_label_sets)
                 return joined([self._rows[group] for group in groups])
-
-    def _load_series(self) -> BlockSeries:
-        file = self._open(schema.SERIES)
-        with self._reading(schema.SERIES):
-            series = BlockSeries(file.read(columns=COLUMNS, use_threads=False))
-            if len(series) != self.meta.stats.series:
-                raise ValueError(f"has {len(series)} series, but meta.json says {self.meta.stats.series}")
-            return series
 
     def _samples(self, file: Any, group: int, with_spans: bool, with_traces: bool) -> RowGroupSamples:
         return read_samples(self.meta, file, group, self._row_columns([group]).total, with_spans, with_traces)
-
-    def _open(self, path: str, *, memory_map: bool = True) -> Any:
-        """Open one Parquet file, and check its footer against meta.json."""
-        entry = self.meta.file(path)
-        with self._reading(path):
-            full = self.directory / path
-            if footer_checksum(full) != entry.footer_xxh64:
-                raise ValueError("the footer does not match meta.json")
-            file = pq.ParquetFile(
-                full, memory_map=memory_map, page_checksum_verification=True, read_dictionary=TEXTS.get(path)
-            )
-            if file.metadata.num_rows != entry.rows:
-                raise ValueError(f"has {file.metadata.num_rows} rows, but meta.json says {entry.rows}")
-            return file
-
-    def _reading(self, path: str) -> AbstractContextManager[None]:
-        return reading(self.meta.ulid, path)
 
 
 def read_meta(directory: Path) -> BlockMeta:

@@ -31,10 +31,11 @@ class RowColumns:
     id_hi: U64
     id_lo: U64
     total: I64
+    profiles: U32
 
     @property
     def memory_bytes(self) -> int:
-        return len(self.series) * 36
+        return len(self.series) * 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +81,13 @@ def _range_of(chunk: Any, otherwise: tuple[int, int]) -> tuple[int, int]:
     return (statistics.min, statistics.max) if statistics is not None and statistics.has_min_max else otherwise
 
 
-def read_rows(file: Any, group: int, series: int) -> RowColumns:
+def read_rows(file: Any, group: int, series: int, has_label_sets: bool) -> RowColumns:
     """Read the row metadata of one row group.
 
     ``series`` is the number of series in the block. Raises ValueError if the rows are unsorted or a series index is out
     of range.
     """
-    table = file.read_row_group(group, columns=_COLUMNS, use_threads=False)
+    table = file.read_row_group(group, columns=_COLUMNS + ["label_set_count"] * has_label_sets, use_threads=False)
     ids = id_halves(table["profile_id"])
     rows = RowColumns(
         series=column(table, "series_index", np.uint32),
@@ -94,6 +95,7 @@ def read_rows(file: Any, group: int, series: int) -> RowColumns:
         id_hi=np.ascontiguousarray(ids[:, 0]),
         id_lo=np.ascontiguousarray(ids[:, 1]),
         total=column(table, "total_value", np.int64),
+        profiles=column(table, "label_set_count", np.uint32) if has_label_sets else np.ones(len(ids), np.uint32),
     )
     if not len(ids) == len(rows.series) == file.metadata.row_group(group).num_rows:
         raise ValueError(f"row group {group}: columns of unequal length")
@@ -114,6 +116,7 @@ def joined(groups: Sequence[RowColumns]) -> RowColumns:
         id_hi=np.concatenate([np.zeros(0, np.uint64), *(group.id_hi for group in groups)]),
         id_lo=np.concatenate([np.zeros(0, np.uint64), *(group.id_lo for group in groups)]),
         total=np.concatenate([np.zeros(0, np.int64), *(group.total for group in groups)]),
+        profiles=np.concatenate([np.zeros(0, np.uint32), *(group.profiles for group in groups)]),
     )
     if np.any(rows.series[1:] < rows.series[:-1]):
         raise ValueError("rows are not ordered by series_index")

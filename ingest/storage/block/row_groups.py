@@ -13,6 +13,7 @@ from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.symbol_tables import column, whole
+from ingest.storage.parts.sample_groups import SampleGroups, offsets_of
 from ingest.storage.parts.sample_kernels import row_totals
 
 
@@ -59,6 +60,7 @@ class RowGroups:
     def __init__(self, meta: BlockMeta, file: Any) -> None:
         self._meta = meta
         self._file = file
+        self.row_count = meta.stats.rows
         with reading(meta.ulid, schema.PROFILES):
             self.extents = [_extent(file.metadata.row_group(group)) for group in range(file.metadata.num_row_groups)]
 
@@ -95,6 +97,34 @@ class RowGroups:
             totals = column(self._file.read_row_group(group, columns=["total_value"]), "total_value", np.int64)
         return read_samples(self._meta, self._file, group, totals, with_spans, with_traces)
 
+    def sample_groups(self, group: int, samples: RowGroupSamples) -> SampleGroups:
+        """Return the sample groups of a row group, after checking that they add up to its ``samples``."""
+        if not self._meta.has_label_sets:
+            return SampleGroups.unlabelled(np.diff(samples.offsets))
+        found = read_sample_groups(self._meta, self._file, group)
+        with reading(self._meta.ulid, schema.PROFILES):
+            if not np.array_equal(offsets_of(found.size)[found.offsets], samples.offsets):
+                raise ValueError(f"row group {group}: label_set_sizes do not sum to the number of samples")
+        return found
+
+
+def read_sample_groups(meta: BlockMeta, file: Any, group: int) -> SampleGroups:
+    """Read the sample groups of one row group of a block with label sets."""
+    with reading(meta.ulid, schema.PROFILES):
+        table = file.read_row_group(group, columns=["label_set_ids", "label_set_sizes"], use_threads=False)
+        (offsets, label_set), (size_offsets, size) = map(flat_lists, table.columns)
+        if len(offsets) != file.metadata.row_group(group).num_rows + 1 or not np.array_equal(offsets, size_offsets):
+            raise ValueError(f"row group {group}: lists of unequal length")
+        check_label_sets(meta, label_set)
+        return SampleGroups(offsets, label_set, size)
+
+
+def check_label_sets(meta: BlockMeta, ids: U32) -> None:
+    """Raise ValueError unless the block has all of these label sets."""
+    count = meta.file(schema.LABEL_SETS).rows
+    if len(ids) and int(ids.max()) >= count:
+        raise ValueError(f"label_set_id {int(ids.max())} is out of range: the block has {count} label sets")
+
 
 def read_samples(
     meta: BlockMeta, file: Any, group: int, totals: I64, with_spans: bool, with_traces: bool
@@ -107,7 +137,7 @@ def read_samples(
         if with_traces and meta.has_traces:
             names.append("trace_ids")
         table = file.read_row_group(group, columns=[f"{name}.list.element" for name in names])
-        flat = {name: _flat_lists(table[name]) for name in names}
+        flat = {name: flat_lists(table[name]) for name in names}
         offsets, node = flat["stack_ids"]
         value = flat["values"][1]
         if len(offsets) != len(totals) + 1 or any(not np.array_equal(offsets, other) for other, _ in flat.values()):
@@ -140,7 +170,7 @@ def _extent(group: Any) -> GroupExtent:
     )  # fmt: skip
 
 
-def _flat_lists(lists: Any) -> tuple[I64, Any]:
+def flat_lists(lists: Any) -> tuple[I64, Any]:
     """Return the offsets and values of a list column as numpy arrays for kernels, avoiding a copy where possible."""
     rows = whole(lists)
     offsets = np.array(rows.offsets, np.int64)

@@ -10,8 +10,11 @@ from typing import Any, Final
 
 import pyarrow as pa
 
+from ingest.profiles.stacks.columns import I64
+
 PROFILES: Final = "profiles.parquet"
 SERIES: Final = "series.parquet"
+LABEL_SETS: Final = "label_sets.parquet"
 STACKS: Final = "stacks.parquet"
 LOCATIONS: Final = "locations.parquet"
 FUNCTIONS: Final = "functions.parquet"
@@ -31,7 +34,12 @@ def _list(name: str, of: Any) -> Any:
     return _field(name, pa.list_(_field("element", of)))
 
 
-def profiles_schema(with_spans: bool, with_traces: bool) -> Any:
+def list_column(offsets: I64, flat: Any) -> Any:
+    """Return an Arrow column of lists, given the offsets of the lists in the array ``flat``."""
+    return pa.ListArray.from_arrays(pa.array(offsets, pa.int32()), flat, type=pa.list_(_field("element", flat.type)))
+
+
+def profiles_schema(with_spans: bool, with_traces: bool, with_label_sets: bool = False) -> Any:
     """One row per profile and sample type, ordered by series_index, time_ns and profile_id."""
     fields = [
         _field("series_index", pa.uint32()),
@@ -47,6 +55,9 @@ def profiles_schema(with_spans: bool, with_traces: bool) -> Any:
         fields.append(_list("span_ids", pa.uint64()))
     if with_traces:
         fields.append(_list("trace_ids", pa.binary(16)))
+    if with_label_sets:
+        fields.append(_field("label_set_count", pa.uint32()))
+        fields += [_list(name, pa.uint32()) for name in ("label_set_ids", "label_set_sizes")]
     return pa.schema(fields)
 
 
@@ -64,6 +75,17 @@ SERIES_SCHEMA: Final = pa.schema(
         _field("digest_lo", pa.uint64()),
     ]
 )
+#: The additional columns of ``series.parquet`` in a block with label sets.
+SERIES_LABEL_SETS: Final = (
+    _field("profiles", pa.int64()),
+    _list("label_set_ids", pa.uint32()),
+    _list("label_set_rows", pa.uint32()),
+)
+
+LABEL_SETS_SCHEMA: Final = pa.schema(
+    [_field("label_set_id", pa.uint32()), SERIES_SCHEMA.field("fingerprint"), SERIES_SCHEMA.field("labels")]
+)
+
 STACKS_SCHEMA: Final = pa.schema(
     [_field("stack_id", pa.uint32()), _field("parent_id", pa.uint32()), _field("location_id", pa.uint32())]
 )
@@ -118,6 +140,7 @@ ENCODINGS: Final[dict[str, dict[str, str]]] = {
         STACK_IDS: "PLAIN",
     },
     SERIES: {"series_index": _DELTA, "fingerprint": "PLAIN", "digest_hi": "PLAIN", "digest_lo": "PLAIN"},
+    LABEL_SETS: {"label_set_id": _DELTA, "fingerprint": "PLAIN"},
     STACKS: {"stack_id": _DELTA, "parent_id": _DELTA, "location_id": _DELTA},
     LOCATIONS: {
         "location_id": _DELTA,
@@ -132,6 +155,7 @@ ENCODINGS: Final[dict[str, dict[str, str]]] = {
 DICTIONARIES: Final[dict[str, list[str]]] = {
     PROFILES: ["duration_ns", "period", "values.list.element", "span_ids.list.element", "trace_ids.list.element"],
     SERIES: ["profile_type", "service_name", "labels.key_value.key", "labels.key_value.value"],
+    LABEL_SETS: ["labels.key_value.key", "labels.key_value.value"],
     STACKS: [TOTALS_SERIES],
     LOCATIONS: ["mapping_id"],
     FUNCTIONS: ["name", "system_name", "filename"],

@@ -14,7 +14,6 @@ from typing import Any, Final
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
-import xxhash
 
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, label_value
 from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
@@ -22,8 +21,14 @@ from ingest.profiles.stacks.projection import subset
 from ingest.profiles.stacks.projection_kernels import NONE
 from ingest.storage.block import schema
 from ingest.storage.block.block_kernels import arrange_samples
+from ingest.storage.block.files import footer_checksum
+from ingest.storage.block.label_columns import ROW_GROUP_LABELS
+from ingest.storage.block.label_set_writer import LabelSetWriter
 from ingest.storage.block.meta import (
     FORMATS,
+    LABEL_SETS_FORMATS,
+    LABEL_SETS_TRACES_FORMATS,
+    LABEL_SETS_VERSION,
     META_FILE,
     META_VERSION,
     OUT_OF_ORDER_VERSION,
@@ -37,20 +42,21 @@ from ingest.storage.block.stack_totals import TotalsWriter
 from ingest.storage.block.symbol_groups import MOST_ROWS, symbol_cuts
 from ingest.storage.block.symbol_tables import symbol_tables
 from ingest.storage.files.fs import DISK, TMP_SUFFIX, Files, fsync_file, rename_durably, write_file_durably
-from ingest.storage.parts.content import Content
-from ingest.storage.parts.part import ordered_rows, series_digests
+from ingest.storage.parts.content import Content, PickedSamples
+from ingest.storage.parts.grouping import first_occurrences
+from ingest.storage.parts.part import Rows, series_digests
+from ingest.storage.parts.sample_groups import SampleGroups
 
 #: Samples per row group, which is the unit of reading. See ``docs/block.md`` for measurements.
 ROW_GROUP_SAMPLES: Final = 256 * 1024
 #: Maximum rows per row group, so that rows with few samples do not all end up in one group.
 ROW_GROUP_ROWS: Final = 64 * 1024
-#: In a compacted block, each (service, profile type) pair starts a new row group if the pair or the current row group
-#: has at least this many samples or rows. A query for one service then reads little unrelated data.
+#: Each (service, profile type) pair starts a new row group if the pair or the current row group has at least this many
+#: samples or rows. A query for one service then reads little unrelated data.
 APART_SAMPLES: Final = 32 * 1024
 APART_ROWS: Final = 4096
 #: Size of the write buffer. Without a buffer, the Parquet writer writes each header and page separately.
 _WRITE_BYTES: Final = 256 * 1024
-_FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (4)
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,21 +117,31 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
     row_order = np.lexsort((content.id_lo, content.id_hi, content.time_ns, row_series)).astype(np.int64)
     symbols, node_map = _used_symbols(content)
 
-    cuts = _cuts(content, series_order, row_series, row_order) if by_service else []
+    cuts = _cuts(content, series_order, row_series, row_order)
+    label_sets = None if content.label_sets is None else LabelSetWriter(content.label_sets)
     totals = TotalsWriter(_kinds(content, series_order)[:-1], symbols.node_count) if by_service else None
-    samples = _write_profiles(directory / schema.PROFILES, content, row_series, row_order, node_map, cuts, totals)
+    profiles = _ProfilesWriter(content, row_series, node_map, totals, label_sets)
+    samples = profiles.write(directory / schema.PROFILES, _row_groups(content.sample_counts, row_order, cuts))
     tables = {schema.SERIES: _series_table(content, series_order, row_series), **symbol_tables(symbols)}
+    formats = TRACES_FORMATS if content.has_traces() else FORMATS
+    if label_sets is not None:
+        formats = LABEL_SETS_TRACES_FORMATS if content.has_traces() else LABEL_SETS_FORMATS
+        tables |= {
+            schema.SERIES: label_sets.extend_series(tables[schema.SERIES]),
+            schema.LABEL_SETS: label_sets.table(),
+        }
     if totals is not None and (column := totals.column()) is not None:
         tables[schema.STACKS] = tables[schema.STACKS].append_column(schema.TOTALS_FIELD, column)
     symbol_groups = symbol_cuts(symbols) if by_service else {}
     for path, table in tables.items():
+        most_rows = ROW_GROUP_LABELS if "labels" in table.schema.names else MOST_ROWS if by_service else None
         with _parquet_writer(directory / path, table.schema) as writer:
             for start, end in pairwise([0, *symbol_groups.get(path, ()), table.num_rows]):
-                writer.write_table(table.slice(start, end - start), row_group_size=MOST_ROWS if by_service else None)
+                writer.write_table(table.slice(start, end - start), row_group_size=most_rows)
     rows = {path: table.num_rows for path, table in tables.items()} | {schema.PROFILES: len(row_order)}
     has_rows = len(row_order) > 0
     return BlockMeta(
-        version=_version(identity),
+        version=_version(identity) if label_sets is None else LABEL_SETS_VERSION,
         ulid=identity.ulid,
         tenant=identity.tenant,
         owner=identity.owner,
@@ -135,8 +151,8 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
         level=identity.level,
         sources=identity.sources or (identity.ulid,),
         stats=BlockStats(len(series_order), len(row_order), _distinct_ids(content), samples),
-        files=tuple(file_entry(directory, path, rows[path]) for path in FORMATS),
-        formats=TRACES_FORMATS if content.has_traces() else FORMATS,
+        files=tuple(file_entry(directory, path, rows[path]) for path in formats),
+        formats=formats,
         out_of_order=identity.out_of_order,
         retention_rule=identity.retention_rule,
     )
@@ -202,27 +218,6 @@ def _used_symbols(content: Content) -> tuple[Symbols, U32]:
     return symbols, node_map
 
 
-def _write_profiles(
-    path: Path,
-    content: Content,
-    row_series: I64,
-    row_order: I64,
-    node_map: U32,
-    cuts: list[int],
-    totals: TotalsWriter | None,
-) -> int:
-    """Write ``profiles.parquet`` and return the number of samples in it."""
-    with_spans, with_traces = content.has_spans(), content.has_traces()
-    table_schema = schema.profiles_schema(with_spans, with_traces)
-    samples = 0
-    with _parquet_writer(path, table_schema) as writer:
-        for rows in _row_groups(content.sample_counts, row_order, cuts):
-            table, count = _profiles_table(content, row_series, rows, node_map, with_spans, with_traces, totals)
-            writer.write_table(pa.table(table, schema=table_schema), row_group_size=len(rows))
-            samples += count
-    return samples
-
-
 def _row_groups(counts: I64, row_order: I64, cuts: list[int]) -> Iterator[I64]:
     """Split the rows into groups of about ROW_GROUP_SAMPLES samples. Each position in ``cuts`` also starts a group."""
     ends = np.cumsum(counts[row_order])
@@ -235,52 +230,67 @@ def _row_groups(counts: I64, row_order: I64, cuts: list[int]) -> Iterator[I64]:
             start = end
 
 
-def _profiles_table(
-    content: Content,
-    row_series: I64,
-    rows: I64,
-    node_map: U32,
-    with_spans: bool,
-    with_traces: bool,
-    totals: TotalsWriter | None,
-) -> tuple[list[Any], int]:
-    """Return the columns of one row group, and its number of samples."""
-    picked = content.picked(rows)
-    capacity = int((picked.offsets[picked.rows + 1] - picked.offsets[picked.rows]).sum())
-    offsets = np.empty(len(rows) + 1, np.int64)
-    node, value = np.empty(capacity, np.uint32), np.empty(capacity, np.int64)
-    span, trace = (
-        np.empty(capacity if with_spans else 0, np.uint64),
-        np.empty((capacity if with_traces else 0, 2), np.uint64),
-    )
-    spans, traces = picked.span if with_spans else span, picked.trace if with_traces else trace
-    used = arrange_samples(
-        picked.rows, picked.offsets, picked.node, picked.value, spans, traces, node_map, offsets, node, value, span,
-        trace,
-    )  # fmt: skip
-    if totals is not None:
-        totals.add(row_series[rows], offsets, node, value)
-    bounds = pa.array(offsets.astype(np.int32))
+class _ProfilesWriter:
+    """Writes ``profiles.parquet``, and passes the rows on to the writers of totals and label sets."""
 
-    def lists(flat: Any) -> Any:
-        return pa.ListArray.from_arrays(bounds, flat, type=pa.list_(pa.field("element", flat.type, nullable=False)))
+    def __init__(
+        self, content: Content, row_series: I64, node_map: U32, totals: TotalsWriter | None, sets: LabelSetWriter | None
+    ) -> None:
+        self._content, self._row_series, self._node_map = content, row_series, node_map
+        self._totals, self._label_sets = totals, sets
+        self._with_spans, self._with_traces = content.has_spans(), content.has_traces()
 
-    ids = np.stack((content.id_hi[rows], content.id_lo[rows]), axis=1)
-    columns = [
-        pa.array(row_series[rows].astype(np.uint32)),
-        _binary16(ids),
-        pa.array(content.time_ns[rows]),
-        pa.array(content.duration_ns[rows]),
-        pa.array(content.period[rows]),
-        pa.array(content.total[rows]),
-        lists(pa.array(node[:used])),
-        lists(pa.array(value[:used])),
-    ]
-    if with_spans:
-        columns.append(lists(pa.array(span[:used])))
-    if with_traces:
-        columns.append(lists(_binary16(trace[:used])))
-    return columns, used
+    def write(self, path: Path, row_groups: Iterator[I64]) -> int:
+        """Write the file and return the number of samples in it."""
+        table_schema = schema.profiles_schema(self._with_spans, self._with_traces, self._label_sets is not None)
+        count = 0
+        with _parquet_writer(path, table_schema) as writer:
+            for rows in row_groups:
+                samples = self._arranged(self._content.picked(rows))
+                if self._totals is not None:
+                    self._totals.add(self._row_series[rows], samples.offsets, samples.node, samples.value)
+                writer.write_table(
+                    pa.table(self._columns(rows, samples), schema=table_schema), row_group_size=len(rows)
+                )
+                count += len(samples.node)
+        return count
+
+    def _arranged(self, picked: PickedSamples) -> PickedSamples:
+        """Renumber the nodes, and sort and merge the samples within each group."""
+        first = picked.offsets[picked.rows]
+        groups = picked.groups or SampleGroups.unlabelled(picked.offsets[picked.rows + 1] - first)
+        capacity = int(groups.size.sum())
+        offsets = np.empty(len(groups.size) + 1, np.int64)
+        node, value = np.empty(capacity, np.uint32), np.empty(capacity, np.int64)
+        span = np.empty(capacity if self._with_spans else 0, np.uint64)
+        trace = np.empty((capacity if self._with_traces else 0, 2), np.uint64)
+        used = arrange_samples(
+            np.repeat(first, groups.counts) + groups.starts(), groups.size, picked.node, picked.value,
+            picked.span if self._with_spans else span, picked.trace if self._with_traces else trace, self._node_map,
+            offsets, node, value, span, trace,
+        )  # fmt: skip
+        groups = SampleGroups(groups.offsets, groups.label_set, np.diff(offsets).astype(np.uint32))
+        rows = np.arange(len(first))
+        return PickedSamples(
+            rows, offsets[groups.offsets], node[:used], value[:used], span[:used], trace[:used], groups
+        )
+
+    def _columns(self, rows: I64, samples: PickedSamples) -> list[Any]:
+        content = self._content
+        columns = [
+            pa.array(self._row_series[rows].astype(np.uint32)),
+            _binary16(np.stack((content.id_hi[rows], content.id_lo[rows]), axis=1)),
+            *(pa.array(one[rows]) for one in (content.time_ns, content.duration_ns, content.period, content.total)),
+            schema.list_column(samples.offsets, pa.array(samples.node)),
+            schema.list_column(samples.offsets, pa.array(samples.value)),
+        ]
+        if self._with_spans:
+            columns.append(schema.list_column(samples.offsets, pa.array(samples.span)))
+        if self._with_traces:
+            columns.append(schema.list_column(samples.offsets, _binary16(samples.trace)))
+        if self._label_sets is not None and samples.groups is not None:
+            columns += self._label_sets.add(self._row_series[rows], samples.groups)
+        return columns
 
 
 def _binary16(halves: U64) -> Any:
@@ -290,11 +300,10 @@ def _binary16(halves: U64) -> Any:
 
 
 def _series_table(content: Content, order: I64, row_series: I64) -> Any:
-    rows = ordered_rows(
-        np.arange(len(row_series), dtype=np.int64), row_series.astype(np.uint32), content.time_ns, content.id_hi,
-        content.id_lo, content.total,
-    )  # fmt: skip
-    digest = series_digests(rows)
+    numbers = np.arange(len(row_series))
+    ids = content.id_hi, content.id_lo
+    rows = Rows(numbers, row_series.astype(np.uint32), content.time_ns, *ids, content.total, np.ones_like(numbers))
+    digest = series_digests(rows.take(np.argsort(row_series)))
     labels = [content.series[index] for index in order.tolist()]
 
     def spread(column: Any, missing: int = 0) -> Any:
@@ -372,19 +381,5 @@ def file_entry(directory: Path, path: str, rows: int) -> BlockFile:
     return BlockFile(path, file.stat().st_size, rows, footer_checksum(file))
 
 
-def footer_checksum(path: Path) -> str:
-    """Return the xxhash64 of a Parquet file's footer. Raises ValueError if the file has no footer."""
-    size = path.stat().st_size
-    with path.open("rb") as file:
-        file.seek(max(size - _FOOTER_TAIL_BYTES, 0))
-        tail = file.read()
-        length = int.from_bytes(tail[:4], "little") + _FOOTER_TAIL_BYTES
-        if len(tail) != _FOOTER_TAIL_BYTES or length > size:
-            raise ValueError("no Parquet footer")
-        file.seek(size - length)
-        return xxhash.xxh64_hexdigest(file.read(length))
-
-
 def _distinct_ids(content: Content) -> int:
-    ids = np.stack((content.id_hi, content.id_lo), axis=1)
-    return len(np.unique(ids, axis=0))
+    return int(np.count_nonzero(first_occurrences((content.id_hi, content.id_lo)) == np.arange(len(content.id_hi))))

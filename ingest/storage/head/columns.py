@@ -8,13 +8,14 @@ never move.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.record.record_columns import SampleColumns
 from ingest.profiles.stacks.columns import I64, U32, U64, no_traces
-from ingest.storage.head.head_kernels import COLUMNS, append_groups
+from ingest.storage.head.head_kernels import COLUMNS, append_groups, append_labelled
 
 #: Capacity of a full-sized chunk: 3 MiB of nodes and values.
 CHUNK_SAMPLES = 256 * 1024
@@ -49,10 +50,13 @@ class HeadColumns:
     def __init__(self) -> None:
         self.table: I64 = np.zeros((COLUMNS, _FIRST_ROWS), np.int64)
         self.row_count = 0
+        self.groups: U32 = np.zeros((2, 1), np.uint32)  #: label set and size of each sample group
+        self._group_count = 0
         self.chunks: list[Chunk] = []
         self.memory_bytes = self.table.nbytes
         self._sample_capacity = 0
-        self._filling = -1  # index of the chunk that is currently being filled
+        # The chunks that are being filled with samples without and with ids, which triple the size of a sample.
+        self._filling = [-1, -1]
 
     def append(self, node_map: U32, samples: SampleColumns, is_fresh: NDArray[np.bool_], series: I64) -> None:
         """Append a push's profile groups, skipping those that the head already has.
@@ -60,8 +64,25 @@ class HeadColumns:
         Each group adds one row per sample type that has a non-zero value. ``node_map`` maps the push's nodes to the
         head's nodes. ``series`` has one entry per group and sample type.
         """
-        self._reserve_rows(len(series))
-        index = self._chunk_for(int(np.count_nonzero(samples.values)))
+        index, chunk = self._reserve(samples, len(series))
+        self.row_count, chunk.used = append_groups(
+            node_map, tuple(samples), is_fresh, series, self.table, self.row_count, index, chunk.node, chunk.value,
+            chunk.span, chunk.trace, chunk.used,
+        )  # fmt: skip
+
+    def append_labelled(self, node_map: U32, samples: SampleColumns, label_sets: U32, series: I64) -> None:
+        """Append one profile, given the label set of each group and the series of each sample type."""
+        index, chunk = self._reserve(samples, len(series))
+        self.groups = self._grown(self.groups, self._group_count, len(label_sets) * len(series))
+        self.row_count, chunk.used, self._group_count = append_labelled(
+            node_map, tuple(samples), label_sets, series, self.table, self.row_count, index, chunk.node, chunk.value,
+            chunk.span, chunk.trace, chunk.used, self.groups, self._group_count,
+        )  # fmt: skip
+
+    def _reserve(self, samples: SampleColumns, rows: int) -> tuple[int, Chunk]:
+        """Reserve table rows, and return a chunk with space for the samples, preceded by its index."""
+        self.table = self._grown(self.table, self.row_count, rows)
+        index = self._chunk_for(int(np.count_nonzero(samples.values)), len(samples.spans) + len(samples.traces) > 0)
         chunk = self.chunks[index]
         if len(samples.spans) and not len(chunk.span):
             chunk.span = np.zeros(len(chunk.node), np.uint64)
@@ -69,26 +90,23 @@ class HeadColumns:
         if len(samples.traces) and not len(chunk.trace):
             chunk.trace = np.zeros((len(chunk.node), 2), np.uint64)
             self.memory_bytes += chunk.trace.nbytes
-        self.row_count, chunk.used = append_groups(
-            node_map, tuple(samples), is_fresh, series, self.table, self.row_count, index, chunk.node, chunk.value,
-            chunk.span, chunk.trace, chunk.used,
-        )  # fmt: skip
+        return index, chunk
 
-    def _reserve_rows(self, wanted: int) -> None:
-        capacity = self.table.shape[1]
-        if self.row_count + wanted <= capacity:
-            return
-        larger = np.zeros((COLUMNS, max(2 * capacity, self.row_count + wanted)), np.int64)
-        larger[:, : self.row_count] = self.table[:, : self.row_count]
-        self.memory_bytes += larger.nbytes - self.table.nbytes
-        self.table = larger
+    def _grown(self, table: NDArray[Any], used: int, wanted: int) -> NDArray[Any]:
+        """Return ``table``, or a larger copy if it has no space for ``wanted`` more entries."""
+        columns, capacity = table.shape
+        if used + wanted <= capacity:
+            return table
+        larger = np.zeros((columns, max(2 * capacity, used + wanted)), table.dtype)
+        larger[:, :used] = table[:, :used]
+        self.memory_bytes += larger.nbytes - table.nbytes
+        return larger
 
-    def _chunk_for(self, wanted: int) -> int:
+    def _chunk_for(self, wanted: int, has_ids: bool) -> int:
         """Return the index of a chunk with space for ``wanted`` samples. An oversized push gets its own chunk."""
-        if self._filling >= 0:
-            chunk = self.chunks[self._filling]
-            if len(chunk.node) - chunk.used >= wanted:
-                return self._filling
+        filling = self._filling[has_ids]
+        if filling >= 0 and len(self.chunks[filling].node) - self.chunks[filling].used >= wanted:
+            return filling
         capacity = min(max(self._sample_capacity, FIRST_CHUNK_SAMPLES), CHUNK_SAMPLES)
         own = wanted > capacity
         chunk = Chunk(
@@ -101,6 +119,6 @@ class HeadColumns:
         self.memory_bytes += chunk.memory_bytes
         self._sample_capacity += len(chunk.node)
         index = len(self.chunks) - 1
-        if not own or self._filling < 0:
-            self._filling = index
+        if not own or filling < 0:
+            self._filling[has_ids] = index
         return index

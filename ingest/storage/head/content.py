@@ -11,22 +11,25 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.stacks.columns import I64, U64, Labels, Symbols
+from ingest.profiles.coverage import ranges
+from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
 from ingest.storage.head.columns import Chunk
 from ingest.storage.head.head_kernels import (
     CHUNK,
     COUNT,
     DURATION,
+    FIRST_GROUP,
+    GROUPS,
     ID_HI,
     ID_LO,
     OFFSET,
     PERIOD,
-    SERIES,
     TIME,
     TOTAL,
     gather_rows,
 )
 from ingest.storage.parts.content import PickedSamples
+from ingest.storage.parts.sample_groups import SampleGroups, offsets_of
 from ingest.storage.parts.series_table import SeriesTable
 
 
@@ -40,6 +43,8 @@ class HeadContent:
     row_series: I64  #: int64[R]
     table: I64  #: int64[COLUMNS, R]
     chunks: tuple[Chunk, ...]
+    label_sets: SeriesTable | None
+    groups: U32  #: see :class:`~ingest.storage.head.columns.HeadColumns`
 
     @property
     def time_ns(self) -> I64:
@@ -107,24 +112,22 @@ class HeadContent:
                 chunk.node, chunk.value, chunk.span, chunk.trace, self.table[OFFSET, rows[at]], count[at], offsets[at],
                 node, value, span, trace,
             )  # fmt: skip
-        return PickedSamples(np.arange(len(rows), dtype=np.int64), offsets, node, value, span, trace)
+        groups = None if self.label_sets is None else sample_groups(self.table, self.groups, rows)
+        return PickedSamples(np.arange(len(rows), dtype=np.int64), offsets, node, value, span, trace, groups)
 
     def _column(self, number: int) -> I64:
         column: I64 = self.table[number]
         return column
 
 
-def head_content(series: SeriesTable, symbols: Symbols, table: I64, chunks: tuple[Chunk, ...]) -> HeadContent:
-    """Return the content for the rows in ``table``. Series without rows are omitted."""
-    with_rows, row_series = np.unique(table[SERIES], return_inverse=True)
-    return HeadContent(
-        series=tuple(series.labels(index) for index in with_rows.tolist()),
-        fingerprints=series.fingerprints()[with_rows],
-        symbols=symbols,
-        row_series=row_series.astype(np.int64),
-        table=table,
-        chunks=chunks,
-    )
+def sample_groups(table: I64, groups: U32, rows: I64) -> SampleGroups:
+    """Return the sample groups of these rows. A row without sample labels has one group with the empty set."""
+    counts = np.maximum(table[GROUPS, rows], 1)
+    at = ranges(table[FIRST_GROUP, rows], counts)[1]
+    found = SampleGroups(offsets_of(counts), groups[0, at], groups[1, at])
+    plain = np.flatnonzero(table[GROUPS, rows] == 0)
+    found.label_set[found.offsets[plain]], found.size[found.offsets[plain]] = 0, table[COUNT, rows[plain]]
+    return found
 
 
 def by_chunk(table: I64, rows: I64) -> list[tuple[int, I64]]:

@@ -11,9 +11,10 @@ from itertools import compress
 import numpy as np
 
 from ingest.profiles.labels.labels import fingerprint, row_labels
+from ingest.profiles.labels.sample_labels import LabelSet
 from ingest.profiles.record.group_kinds import Kind
 from ingest.profiles.record.record import PackedPush, PushRecord
-from ingest.profiles.stacks.columns import I64, Labels, empty_symbols
+from ingest.profiles.stacks.columns import I64, U32, Labels, empty_symbols
 from ingest.profiles.stacks.symbols import SymbolStore
 from ingest.storage.head.columns import HeadColumns
 from ingest.storage.head.states import HeadState, HeadTransition, HeadTransitionError, step
@@ -51,6 +52,8 @@ class Head:
         self._hash_seed = hash_seed
         self._symbols: SymbolStore | None = None  # created on the first push, and sized for it
         self._index = SeriesIndex()
+        self._label_sets: SeriesIndex | None = None  # created by the first push with sample labels
+        self._label_set_ids: dict[bytes, int] = {}
         self._columns = HeadColumns()
         self._identities: set[bytes] = set()
         self._series_of_kind: dict[Kind, I64] = {}
@@ -76,14 +79,14 @@ class Head:
             self._state = step(self._state, to, self._story)
             self._story.append(HeadTransition(at_ns, to, why))
             if to is HeadState.SEALED:
-                self._series_of_kind, self._kinds_bytes = {}, 0
+                self._series_of_kind, self._label_set_ids, self._kinds_bytes = {}, {}, 0
             elif to is HeadState.EVICTED:
                 self._symbols, self._index, self._columns = None, SeriesIndex(), HeadColumns()
-                self._identities = set()
+                self._identities, self._label_sets = set(), None
                 self._min_time_ns, self._max_time_ns = 0, -1
 
     def append(self, push: PushRecord | PackedPush) -> tuple[AppendOutcome, ...]:
-        """Append the groups of a push and return one outcome per group, in order.
+        """Append the groups of a push and return one outcome per profile id, in order.
 
         A group whose profile id is already stored is skipped, so replaying the WAL twice is harmless. Raises
         HeadTransitionError unless the head is OPEN, and SymbolStoreFullError if the symbols do not fit. In both cases
@@ -100,9 +103,11 @@ class Head:
                 self._symbols = SymbolStore(like=packed.symbols, hash_seed=self._hash_seed)
             node_map = self._symbols.merge(packed.symbols)
             series = [self._series_ids(kind) for kind in packed.kinds]
-            is_fresh = np.array(fresh, np.bool_)
             joined = series[0] if len(series) == 1 else np.concatenate(series)
-            self._columns.append(node_map, packed.samples, is_fresh, joined)
+            if packed.label_sets:
+                self._columns.append_labelled(node_map, packed.samples, self._ids_of(packed.label_sets), joined)
+            else:
+                self._columns.append(node_map, packed.samples, np.array(fresh, np.bool_), joined)
             self._identities.update(packed.profile_ids)
             self._extend_range(list(compress(packed.times_ns, fresh)))
             return tuple([AppendOutcome.STORED if is_new else AppendOutcome.DUPLICATE for is_new in fresh])
@@ -121,6 +126,8 @@ class Head:
                 symbol_columns=self._symbols.columns() if self._symbols is not None else empty_symbols(),
                 table=columns.table[:, : columns.row_count],
                 chunks=tuple(columns.chunks),
+                label_sets=None if self._label_sets is None else self._label_sets.table(),
+                groups=columns.groups,
             )
 
     @property
@@ -137,9 +144,8 @@ class Head:
     def memory_bytes(self) -> int:
         """Estimated memory use, accurate to 20 %."""
         identities = sys.getsizeof(self._identities) + len(self._identities) * _IDENTITY_BYTES
-        symbols = self._symbols
         parts = self._columns.memory_bytes + self._index.memory_bytes + identities + self._kinds_bytes
-        return parts + (symbols.memory_bytes if symbols is not None else 0)
+        return parts + sum(one.memory_bytes for one in (self._symbols, self._label_sets) if one is not None)
 
     @property
     def max_time_ns(self) -> int:
@@ -176,6 +182,18 @@ class Head:
         series = self._series_of_kind[kind] = np.array(ids, np.int64)
         self._kinds_bytes += _labels_bytes(labels) + sys.getsizeof(series) + 400 + 64 * len(ids)
         return series
+
+    def _ids_of(self, label_sets: Sequence[LabelSet]) -> U32:
+        """Return the index of each label set, adding those that are new."""
+        if self._label_sets is None:
+            self._label_sets = SeriesIndex()
+            self._label_sets.add((), 0)
+        known = self._label_set_ids
+        for one in label_sets:
+            if one.encoded not in known:
+                known[one.encoded] = self._label_sets.add(one.labels, one.fingerprint)
+                self._kinds_bytes += sys.getsizeof(one.encoded) + 100
+        return np.array([known[one.encoded] for one in label_sets], np.uint32)
 
     def _extend_range(self, times_ns: Sequence[int]) -> None:
         first, last = min(times_ns), max(times_ns)

@@ -16,7 +16,9 @@ from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U32, U64
 
 SERIES, TIME, ID_HI, ID_LO, DURATION, PERIOD, TOTAL, CHUNK, OFFSET, COUNT = range(10)
-COLUMNS = 10
+#: The range of a row in the table of sample groups. The range is empty if the row has no sample labels.
+FIRST_GROUP, GROUPS = 10, 11
+COLUMNS = 12
 
 
 @leaf
@@ -89,6 +91,56 @@ def append_groups(
     return row, offset
 
 
+@leaf
+@kernel
+def append_labelled(
+    node_map: U32, samples: Any, label_sets: U32, series: I64, table: I64, row: int, chunk: int, chunk_node: U32,
+    chunk_value: I64, chunk_span: U64, chunk_trace: U64, offset: int, group_table: U32, entry: int,
+) -> tuple[int, int, int]:  # fmt: skip
+    """Like :func:`append_groups`, for the groups of one profile: they share one row per sample type.
+
+    The label set and size of each non-empty group are written to ``group_table`` (uint32[2, capacity]), beginning at
+    ``entry``. The next free entry is returned too.
+    """
+    values, spans, traces, words, sample_node, group_counts, profile_ids = samples
+    groups, types = len(label_sets), len(series)
+    high = low = np.uint64(0)
+    for at in range(8):
+        high = high << np.uint64(8) | np.uint64(profile_ids[at])
+        low = low << np.uint64(8) | np.uint64(profile_ids[at + 8])
+    for kind in range(types):
+        start, first_entry = offset, entry
+        total = first = first_span = np.int64(0)
+        for group in range(groups):
+            count, span_count = np.int64(group_counts[4 * group + 2]), np.int64(group_counts[4 * group + 3])
+            group_start = offset
+            for i in range(count):
+                value = values[first * types + kind * count + i]
+                if value != 0:
+                    chunk_node[offset] = node_map[sample_node[first + i]]
+                    chunk_value[offset] = value
+                    if span_count > 0:
+                        chunk_span[offset] = spans[first_span + i]
+                    if len(traces) > 0:
+                        chunk_trace[offset, 0] = traces[2 * (first + i)]
+                        chunk_trace[offset, 1] = traces[2 * (first + i) + 1]
+                    total += value
+                    offset += 1
+            if offset > group_start:
+                group_table[0, entry], group_table[1, entry] = label_sets[group], offset - group_start
+                entry += 1
+            first += count
+            first_span += span_count
+        if offset > start:
+            table[SERIES, row], table[ID_HI, row], table[ID_LO, row] = series[kind], np.int64(high), np.int64(low)
+            table[TIME, row], table[DURATION, row], table[PERIOD, row] = words[0], words[groups], words[2 * groups]
+            table[TOTAL, row], table[CHUNK, row] = total, chunk
+            table[OFFSET, row], table[COUNT, row] = start, offset - start
+            table[FIRST_GROUP, row], table[GROUPS, row] = first_entry, entry - first_entry
+            row += 1
+    return row, offset, entry
+
+
 @kernel
 def gather_rows(
     node: U32,
@@ -129,5 +181,7 @@ def warm_up() -> None:
     append_groups(
         u32, samples, np.ones(1, np.bool_), i64, table, 0, 0, u32.copy(), i64.copy(), u64.copy(), trace.copy(), 0
     )
+    chunk = u32.copy(), i64.copy(), u64.copy(), trace.copy()
+    append_labelled(u32, samples, u32, i64, table, 0, 0, *chunk, 0, np.zeros((2, 1), np.uint32), 0)
     zero = np.zeros(1, np.int64)
     gather_rows(u32, i64, u64, trace, zero, i64, zero, u32.copy(), i64.copy(), u64.copy(), trace.copy())

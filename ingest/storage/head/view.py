@@ -10,12 +10,13 @@ import numpy as np
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
-from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
+from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols
 from ingest.storage.head.columns import Chunk
-from ingest.storage.head.content import HeadContent, by_chunk, head_content
+from ingest.storage.head.content import HeadContent, by_chunk, sample_groups
 from ingest.storage.head.head_kernels import (
     COUNT,
     DURATION,
+    GROUPS,
     ID_HI,
     ID_LO,
     OFFSET,
@@ -24,7 +25,9 @@ from ingest.storage.head.head_kernels import (
     TOTAL,
 )
 from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.grouping import distinct, group_rows
 from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows, ordered_rows, series_digests
+from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 from ingest.storage.parts.series_table import SeriesTable
 
@@ -42,6 +45,16 @@ class HeadView:
     symbol_columns: Symbols
     table: I64  #: int64[COLUMNS, R], one matrix row per column
     chunks: tuple[Chunk, ...]
+    label_sets: SeriesTable | None
+    groups: U32  #: see :class:`~ingest.storage.head.columns.HeadColumns`
+
+    @property
+    def is_compacted(self) -> bool:
+        return False
+
+    @property
+    def has_label_sets(self) -> bool:
+        return self.label_sets is not None
 
     @property
     def sample_count(self) -> int:
@@ -82,14 +95,27 @@ class HeadView:
             mask &= self.table[TIME] < end_ns
         index = np.flatnonzero(mask).astype(np.int64)
         ids = self.table.view(np.uint64)
-        return ordered_rows(
+        unordered = Rows(
             row_index=index,
             series=self.table[SERIES, index].astype(np.uint32),
             time_ns=self.table[TIME, index],
             id_hi=ids[ID_HI, index],
             id_lo=ids[ID_LO, index],
             total=self.table[TOTAL, index],
+            profiles=np.maximum(self.table[GROUPS, index], 1),
         )
+        return ordered_rows(unordered)
+
+    def sample_groups(self, row_index: I64) -> SampleGroups:
+        return sample_groups(self.table, self.groups, row_index)
+
+    def series_label_sets(self, series: I64) -> tuple[I64, I64]:
+        """Return the sorted (series, label set) pairs that occur in these series."""
+        rows = np.flatnonzero(np.isin(self.table[SERIES], series))
+        groups = self.sample_groups(rows)
+        sender = np.repeat(self.table[SERIES, rows], groups.counts)
+        member = group_rows((sender, groups.label_set), len(sender))[0]
+        return sender[member], groups.label_set[member].astype(np.int64)
 
     def durations(self, row_index: I64) -> I64:
         """Return the duration of each of these rows."""
@@ -149,4 +175,14 @@ class HeadView:
 
     def content(self) -> HeadContent:
         """Return the whole content, with rows in append order. Series without rows are omitted."""
-        return head_content(self.series, self.symbol_columns, self.table, self.chunks)
+        with_rows, row_series = distinct(self.table[SERIES])
+        return HeadContent(
+            series=tuple(map(self.series.labels, with_rows.tolist())),
+            fingerprints=self.series.fingerprints()[with_rows],
+            symbols=self.symbol_columns,
+            row_series=row_series,
+            table=self.table,
+            chunks=self.chunks,
+            label_sets=self.label_sets,
+            groups=self.groups,
+        )

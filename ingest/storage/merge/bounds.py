@@ -26,6 +26,7 @@ class Bounds:
     nodes: int = 1024 * 1024  #: stack tree nodes, counted separately for each service
     symbol_bytes: int = 48 * MIB  #: decoded symbols of one source or output block
     shared_bytes: int = 128 * MIB  #: the tables that merge the symbols of all sources
+    label_set_bytes: int = 48 * MIB  #: the distinct sample labels of one output block
     samples_bytes: int = 32 * MIB  #: decoded samples of one row group
 
 

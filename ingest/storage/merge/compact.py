@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -19,8 +19,9 @@ from ingest.storage.merge.bounds import BOUNDS, Bounds
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.merge.errors import CompactionMismatchError, CompactionTooLargeError
 from ingest.storage.merge.merged import MergedContent
+from ingest.storage.merge.regrouped import RuleLookup
 from ingest.storage.merge.rows import Piece, rows_of, windows_of
-from ingest.storage.merge.sources import AllSeries, Source, open_sources
+from ingest.storage.merge.sources import AllSeries, Source, open_sources, positions
 from ingest.storage.merge.stacks import stacks_of
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
@@ -36,6 +37,7 @@ def compact(
     new_ulid: Callable[[], str],
     *,
     rule_for: Callable[[Labels], str] = lambda _: "",
+    rule_labels: Collection[str] = (),
     deletions: Sequence[Deletion] = (),
     duplicates: RowKeys = NO_ROWS,
     files: Files = DISK,
@@ -47,7 +49,8 @@ def compact(
     Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and gets its id from
     ``new_ulid``. Series with different retention rules (``rule_for``) go to different blocks. Rows covered by
     ``deletions`` are dropped. A row of a level-1 block is also dropped if its key is in ``duplicates``, which must be
-    sorted. The outputs are read back and verified against the sources.
+    sorted. The outputs are read back and verified against the sources. ``rule_labels`` names the labels that the rules
+    select by, which may be sample labels.
 
     Raises BlockDamagedError if a source is damaged, CompactionTooLargeError if a source does not fit in memory,
     CompactionMismatchError if the verification fails, and OSError if the disk fails or is full. After an error, all
@@ -55,8 +58,9 @@ def compact(
     """
     if len({block.tenant for block in blocks}) > 1:
         raise ValueError("the source blocks belong to several tenants")
-    ordered = sorted(blocks, key=lambda block: block.part_id)  # makes the output deterministic
-    sources, series = open_sources(ordered, rule_for, deletions, bounds, duplicates)
+    # Of two copies of a row, the first is retained. It must be the compacted copy, whose groups may have been detached.
+    ordered = sorted(blocks, key=lambda block: (not block.is_compacted, block.part_id))
+    sources, series = open_sources(ordered, RuleLookup(rule_for, rule_labels), deletions, bounds, duplicates)
     job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
     starts = [window * window_ns for window in reversed(windows_of(sources, window_ns))]
     shares = series.shares()[::-1]
@@ -89,7 +93,7 @@ class _Job:
         self._level, self._folder, self._new_ulid = level, folder, new_ulid
         self._files, self._bounds = files, bounds
         self._read = np.zeros(len(sources), np.int64)
-        self._expected = SeriesChecksums(series.labels)
+        self._expected = SeriesChecksums(series.fingerprints)
         self.written: list[BlockMeta] = []
 
     def write(self, piece: Piece) -> tuple[Piece, ...]:
@@ -117,12 +121,12 @@ class _Job:
     def verify(self) -> None:
         """Raise CompactionMismatchError unless every source row was read once and every distinct row was written."""
         for source, read in zip(self._sources, self._read.tolist(), strict=True):
-            if read != source.block.meta.stats.rows:
+            rows = source.groups.row_count
+            if read != rows:
                 raise CompactionMismatchError(
-                    f"{read} rows were read from block {source.block.part_id}, which has "
-                    f"{source.block.meta.stats.rows} rows"
+                    f"{read} rows were read from block {source.block.part_id}, which has {rows} rows"
                 )
-        found = SeriesChecksums(self._series.labels)
+        found = SeriesChecksums(self._series.fingerprints)
         try:
             for meta in self.written:
                 found.add_block(Block.open(self._folder / meta.ulid))
@@ -154,9 +158,9 @@ class SeriesChecksums:
     sums are equal.
     """
 
-    def __init__(self, series: Sequence[Labels]) -> None:
-        self._numbers = {labels: number for number, labels in enumerate(series)}
-        self._sums = np.zeros((4, len(series)), np.uint64)
+    def __init__(self, fingerprints: U64) -> None:
+        self._fingerprints = fingerprints
+        self._sums = np.zeros((4, len(fingerprints)), np.uint64)
 
     def add(self, series: I64, id_hi: U64, id_lo: U64, total: I64) -> None:
         for sums, column in zip(self._sums, (np.ones(len(series)), id_hi, id_lo, total), strict=True):
@@ -164,12 +168,12 @@ class SeriesChecksums:
 
     def add_block(self, block: Block) -> None:
         """Add all rows of a block. Raises BlockDamagedError if a row's samples do not add up to its total."""
-        numbers = np.array([self._numbers[labels] for labels in block.series.all_labels()], np.int64)
+        numbers = positions(self._fingerprints, block.series.fingerprints())
         block.forget()
         groups = block.row_groups()
         for group in range(len(groups.extents)):
             rows = groups.rows(group)
-            groups.samples(group, with_spans=False, with_traces=False)
+            groups.sample_groups(group, groups.samples(group, with_spans=False, with_traces=False))
             self.add(numbers[rows.series], rows.id_hi, rows.id_lo, rows.total)
 
     def __eq__(self, other: object) -> bool:

@@ -60,12 +60,7 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     BucketError if the bucket fails.
     """
     first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
-    own = NO_ROWS
-    for block in sources:
-        own = np.unique(
-            np.concatenate([own, *_keys(block.row_groups(), block.series.fingerprints(), first_ns, last_ns)])
-        )
-        block.forget()
+    own = keys_of(sources, first_ns, last_ns)
     is_duplicate = np.zeros(len(own), np.bool_)
     for ulid in neighbours if len(own) else ():
         try:
@@ -75,6 +70,18 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
         else:
             is_duplicate[np.searchsorted(own, np.concatenate([NO_ROWS, *shared]))] = True
     return own[is_duplicate]
+
+
+def keys_of(blocks: Sequence[Block], first_ns: int, last_ns: int) -> RowKeys:
+    """Return the sorted distinct keys in the row groups that overlap a time range, whose ends are inclusive."""
+    merged, waiting = NO_ROWS, list[RowKeys]()
+    for block in blocks:
+        waiting += _keys(block.row_groups(), block.series.fingerprints(), first_ns, last_ns)
+        block.forget()
+        if block is blocks[-1] or sum(map(len, waiting)) > len(merged):
+            keys = np.sort(np.concatenate([merged, *waiting]))
+            merged, waiting = np.concatenate((keys[:1], keys[1:][keys[1:] != keys[:-1]])), []
+    return merged
 
 
 def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:

@@ -18,6 +18,7 @@ from ingest.storage.merge.rows import Rows, runs
 from ingest.storage.merge.sources import AllSeries, Source
 from ingest.storage.merge.stacks import Stacks
 from ingest.storage.parts.content import PickedSamples
+from ingest.storage.parts.sample_groups import SampleGroups
 
 #: Size of the row group cache: enough for one row group per series of a service, from a few blocks.
 _CACHE_BYTES: Final = 48 * 1024 * 1024
@@ -34,6 +35,7 @@ class MergedContent:
         self.series: tuple[Labels, ...] = tuple(every.labels[number] for number in present.tolist())
         self.fingerprints: U64 = every.fingerprints[present]
         self.symbols: Symbols = stacks.symbols.symbols
+        self.label_sets = stacks.label_sets
         self.row_series: I64 = row_series.astype(np.int64)
         self.sample_counts: I64 = stacks.sample_counts
         self.time_ns: I64 = np.ascontiguousarray(rows["time_ns"])
@@ -72,15 +74,19 @@ class MergedContent:
         trace = np.empty((samples if self.has_traces() else 0, 2), np.uint64)
         order = np.argsort(rows)  # row numbers are sorted by source and row group
         picked = self._places[rows[order]]
+        pieces = []
         for source, group, part in runs(picked):
-            found, at = self._samples.of(source, group), order[part]
+            (found, groups), at = self._samples.of(source, group), order[part]
+            if self.label_sets is not None:
+                pieces.append((at, groups.take(picked["place"][part])))
             first = found.offsets[picked["place"][part]]
             gather_rows(
                 found.node, found.value, found.span, found.trace, first, count[at], offsets[at], node, value, span,
                 trace,
             )  # fmt: skip
         self._stacks.symbols.place(self._services[self._every_series[self.row_series[rows]]], offsets, node)
-        return PickedSamples(np.arange(len(rows), dtype=np.int64), offsets, node, value, span, trace)
+        joined = SampleGroups.interleaved(pieces) if pieces else None
+        return PickedSamples(np.arange(len(rows), dtype=np.int64), offsets, node, value, span, trace, joined)
 
 
 class _RecentSamples:
@@ -91,29 +97,29 @@ class _RecentSamples:
     def __init__(self, sources: Sequence[Source], stacks: Stacks) -> None:
         self._sources = sources
         self._stacks = stacks
-        self._cache: OrderedDict[tuple[int, int], RowGroupSamples] = OrderedDict()
+        self._cache: OrderedDict[tuple[int, int], tuple[RowGroupSamples, SampleGroups]] = OrderedDict()
         self._cached_bytes = 0
 
-    def of(self, source: int, group: int) -> RowGroupSamples:
-        """Return the samples of a row group.
+    def of(self, source: int, group: int) -> tuple[RowGroupSamples, SampleGroups]:
+        """Return the samples of a row group, and their groups.
 
-        Node numbers are converted only for the rows that go into the output block, and are invalid in other rows.
+        Nodes and label sets are renumbered only for the rows of the output block, and are invalid in other rows.
         """
         known = self._cache.get((source, group))
         if known is not None:
             self._cache.move_to_end((source, group))
             return known
         read = self._sources[source].groups.samples(group, self._stacks.has_spans, self._stacks.has_traces)
-        map_ = self._stacks.node_maps[source]
-        shared = np.zeros(int(max(read.node.max(initial=0), map_.old.max(initial=0))) + 1, np.uint32)
-        shared[map_.old] = map_.new
-        samples = replace(read, node=shared[read.node])
-        self._cache[source, group] = samples
-        self._cached_bytes += _bytes_of(samples)
+        groups = self._sources[source].groups.sample_groups(group, read)
+        if source in self._stacks.label_set_maps:
+            groups = replace(groups, label_set=self._stacks.label_set_maps[source].convert(groups.label_set))
+        samples = replace(read, node=self._stacks.node_maps[source].convert(read.node))
+        self._cache[source, group] = samples, groups
+        self._cached_bytes += _bytes_of(samples, groups)
         while self._cached_bytes > _CACHE_BYTES and len(self._cache) > 1:
-            self._cached_bytes -= _bytes_of(self._cache.popitem(last=False)[1])
-        return samples
+            self._cached_bytes -= _bytes_of(*self._cache.popitem(last=False)[1])
+        return samples, groups
 
 
-def _bytes_of(samples: RowGroupSamples) -> int:
-    return sum(getattr(samples, name).nbytes for name in RowGroupSamples.__slots__)
+def _bytes_of(samples: RowGroupSamples, groups: SampleGroups) -> int:
+    return groups.memory_bytes + sum(int(getattr(samples, name).nbytes) for name in RowGroupSamples.__slots__)

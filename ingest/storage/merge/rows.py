@@ -17,6 +17,7 @@ from ingest.storage.merge.bounds import Bounds
 from ingest.storage.merge.duplicates import contains, row_keys
 from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.sources import AllSeries, Source
+from ingest.storage.parts.grouping import first_occurrences
 
 #: A row's metadata and the location of its samples: row ``place`` of row group ``group`` in block ``source``.
 ROW: Final = np.dtype(
@@ -88,9 +89,9 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
     read = np.zeros(len(sources), np.int64)
     waiting = 0
     for number, source in enumerate(sources):
-        for rows in _rows_of_source(source, number, series, piece):
-            read[number] += len(rows)
-            held.append(_without_duplicates(_without_deleted(rows, series), source, series))
+        for rows, deleted in _rows_of_source(source, number, series, piece):
+            read[number] += len(rows) + deleted
+            held.append(_without_duplicates(rows, source, series))
             waiting += len(held[-1])
             if waiting > bounds.rows_read:
                 held = [_distinct(held)]
@@ -106,7 +107,8 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
     return rows, read
 
 
-def _rows_of_source(source: Source, number: int, series: AllSeries, piece: Piece) -> Iterator[Rows]:
+def _rows_of_source(source: Source, number: int, series: AllSeries, piece: Piece) -> Iterator[tuple[Rows, int]]:
+    """Yield the rows of each row group that are not deleted, and the number of those that are."""
     service = series.service[source.series]
     wanted = (service >= piece.first_service) & (service < piece.end_service)
     for group, extent in enumerate(source.groups.extents):
@@ -116,19 +118,13 @@ def _rows_of_source(source: Source, number: int, series: AllSeries, piece: Piece
             continue
         columns = source.groups.rows(group)
         mask = wanted[columns.series] & (columns.time_ns >= piece.start_ns) & (columns.time_ns < piece.end_ns)
-        place = np.flatnonzero(mask)
+        place = np.flatnonzero(mask & ~source.deletions.row_mask(columns.series, columns.time_ns))
         rows: Rows = np.empty(len(place), ROW)
         rows["series"], rows["source"] = source.series[columns.series[place]], number
         rows["group"], rows["place"] = group, place
         for name in ("time_ns", "id_hi", "id_lo", "duration_ns", "period", "total"):
             rows[name] = getattr(columns, name)[place]
-        yield rows
-
-
-def _without_deleted(rows: Rows, series: AllSeries) -> Rows:
-    for one in series.deleted:
-        rows = rows[~one.rows(rows["series"], rows["time_ns"])]
-    return rows
+        yield rows, int(np.count_nonzero(mask)) - len(rows)
 
 
 def _without_duplicates(rows: Rows, source: Source, series: AllSeries) -> Rows:
@@ -143,16 +139,10 @@ def _distinct(held: list[Rows]) -> Rows:
 
     To save memory, each array in ``held`` is released as soon as it has been copied.
     """
-    columns = [np.concatenate([rows[name] for rows in held]) for name in ("id_lo", "id_hi", "series")]
-    order = np.lexsort(columns)  # stable, so the first occurrence stays first
-    first = np.zeros(len(order), np.bool_)
-    first[:1] = True
-    for column in columns:
-        in_order = column[order]
-        first[1:] |= in_order[1:] != in_order[:-1]
-    mask = np.zeros(len(order), np.bool_)
-    mask[order[first]] = True
-    del columns, order
+    names = "id_lo", "id_hi", "series"
+    first = first_occurrences([np.concatenate([rows[name] for rows in held]).astype(np.uint64) for name in names])
+    mask = first == np.arange(len(first))
+    del first
     distinct: Rows = np.empty(np.count_nonzero(mask), ROW)
     read = written = 0
     for number, rows in enumerate(held):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 import numpy as np
 
-from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
+from ingest.profiles.labels.labels import fingerprint
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError
@@ -16,9 +16,13 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import RowGroups
 from ingest.storage.block.writer import service_first
 from ingest.storage.merge.bounds import Bounds, check_size
-from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
+from ingest.storage.merge.duplicates import NO_ROWS, RowKeys, keys_of
 from ingest.storage.merge.errors import CompactionTooLargeError
-from ingest.storage.parts.deletions import DeletedSeries, Deletion, deleted_series
+from ingest.storage.merge.regrouped import RegroupedRows, RuleLookup
+from ingest.storage.parts.deletions import Deletion, PartDeletions
+from ingest.storage.parts.grouping import first_occurrences
+from ingest.storage.parts.labelled_series import has_sample_labels
+from ingest.storage.parts.series_table import Series
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +30,8 @@ class Source:
     """One opened source block."""
 
     block: Block
-    groups: RowGroups
+    groups: RowGroups | RegroupedRows
+    deletions: PartDeletions
     series: I64  #: int64[series of the block], their numbers in :class:`AllSeries`
     duplicates: RowKeys  #: sorted; rows to drop because a block outside the job has them
 
@@ -39,7 +44,6 @@ class AllSeries:
     fingerprints: U64
     service: I64  #: int64[series], ascending service number; a service has one number per retention rule
     rules: tuple[str, ...]  #: retention rule selector by service number; empty if none applies
-    deleted: tuple[DeletedSeries, ...]
 
     @property
     def services(self) -> int:
@@ -53,57 +57,77 @@ class AllSeries:
 
 def open_sources(
     blocks: Sequence[Block],
-    rule_for: Callable[[Labels], str],
+    rules: RuleLookup,
     deletions: Sequence[Deletion],
     bounds: Bounds,
     duplicates: RowKeys,
 ) -> tuple[tuple[Source, ...], AllSeries]:
     """Check and open the blocks and number their series. Raises BlockDamagedError and CompactionTooLargeError."""
-    groups = [block.row_groups() for block in blocks]
-    for block, its_groups in zip(blocks, groups, strict=True):
-        check_size(block, its_groups, bounds)
-    fingerprints: dict[Labels, int] = {}
-    found: list[list[Labels]] = []
     for block in blocks:
-        found.append(_add_series(block, fingerprints))
-        if len(fingerprints) > bounds.series:
-            raise CompactionTooLargeError(
-                block.part_id, f"the source blocks together have more than {bounds.series} series"
-            )
-    rules = {labels: rule_for(labels) for labels in fingerprints}
-    ordered = sorted(fingerprints, key=lambda labels: (rules[labels], *service_first(labels)))
-    numbers = {labels: number for number, labels in enumerate(ordered)}
-    names = [(rules[labels], label_value(labels, LABEL_PRIVATE_SERVICE_NAME)) for labels in ordered]
-    service = np.cumsum([at > 0 and name != names[at - 1] for at, name in enumerate(names)], dtype=np.int64)
+        check_size(block, block.row_groups(), bounds)
+    known = _DistinctSeries(bounds.series)
+    sources = []
+    for block in blocks:
+        groups: RowGroups | RegroupedRows = block.row_groups()
+        deleted, dropped = PartDeletions(deletions, block), NO_ROWS if block.is_compacted else duplicates
+        series = known.add(block, block.series, block.series.fingerprints())
+        has_rules = has_sample_labels(block, np.arange(len(series)), rules.names)
+        if has_rules or len(deleted.undecided):
+            replicas = _replicas(block, blocks, dropped) if has_rules and not block.is_compacted else dropped
+            groups = RegroupedRows(block, deleted, rules, replicas)
+            detached = groups.detached_series()
+            fingerprints = np.array([fingerprint(detached.labels(one)) for one in range(len(detached))], np.uint64)
+            series = np.concatenate((series, known.add(block, detached, fingerprints)))
+        block.forget()
+        sources.append(Source(block, groups, deleted, series, dropped))
+    keys = [(rules.rule_for(labels), *service_first(labels)) for labels in known.labels]
+    order = sorted(range(len(keys)), key=keys.__getitem__)
+    names = [keys[at][:2] for at in order]
     every = AllSeries(
-        tuple(ordered),
-        np.array([fingerprints[labels] for labels in ordered], np.uint64),
-        service,
+        tuple(known.labels[at] for at in order),
+        known.fingerprints[order],
+        np.cumsum([at > 0 and name != names[at - 1] for at, name in enumerate(names)], dtype=np.int64),
         tuple(rule for rule, _ in dict.fromkeys(names)),
-        deleted_series(deletions, ordered),
     )
-    sources = (
-        Source(
-            block,
-            its_groups,
-            np.array([numbers[one] for one in labels], np.int64),
-            duplicates if block.meta.level == 1 else NO_ROWS,
-        )
-        for block, its_groups, labels in zip(blocks, groups, found, strict=True)
-    )
-    return tuple(sources), every
+    numbers = np.argsort(order)
+    return tuple(replace(one, series=numbers[one.series]) for one in sources), every
 
 
-def _add_series(block: Block, fingerprints: dict[Labels, int]) -> list[Labels]:
-    """Add a block's series to ``fingerprints``, and return their labels."""
-    labels = block.series.all_labels()
-    for one, fingerprint in zip(labels, block.series.fingerprints().tolist(), strict=True):
-        if fingerprints.setdefault(one, fingerprint) != fingerprint:
-            raise BlockDamagedError(
-                block.part_id,
-                schema.SERIES,
-                f"a series has the fingerprint {fingerprint} in this block, but a different fingerprint in "
-                "other blocks",
+def _replicas(block: Block, sources: Sequence[Block], outside: RowKeys) -> RowKeys:
+    """Return the keys of the rows of ``block`` that are in a compacted source, or among the keys ``outside`` the job.
+
+    Their groups must not be detached again, because the first copies may be in a block outside the job.
+    """
+    span = block.min_time_ns, block.max_time_ns
+    compacted = keys_of([one for one in sources if one.is_compacted], *span)
+    return np.intersect1d(keys_of([block], *span), np.concatenate((compacted, outside)))
+
+
+class _DistinctSeries:
+    """Numbers series by fingerprint. Labels are decoded only from the first block that has the series."""
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        self._pairs: dict[tuple[str, str], tuple[str, str]] = {}
+        self.labels: list[Labels] = []
+        self.fingerprints: U64 = np.zeros(0, np.uint64)
+
+    def add(self, block: Block, table: Series, fingerprints: U64) -> I64:
+        """Return the number of each series in ``table``. Raises CompactionTooLargeError and BlockDamagedError."""
+        new = np.flatnonzero(~np.isin(fingerprints, self.fingerprints))
+        if len(self.labels) + len(new) > self._most:
+            raise CompactionTooLargeError(
+                block.part_id, f"the source blocks together have more than {self._most} series"
             )
-    block.forget()
-    return labels
+        for series in new.tolist():
+            labels = table.labels(series)
+            if fingerprint(labels) != fingerprints[series]:
+                raise BlockDamagedError(block.part_id, schema.SERIES, f"series {series} has a wrong fingerprint")
+            self.labels.append(tuple(map(self._pairs.setdefault, labels, labels)))
+        self.fingerprints = np.concatenate((self.fingerprints, fingerprints[new]))
+        return positions(self.fingerprints, fingerprints)
+
+
+def positions(known: U64, fingerprints: U64) -> I64:
+    """Return the index in ``known`` of each fingerprint. All of them must be known."""
+    return first_occurrences([np.concatenate((known, fingerprints))])[len(known) :]

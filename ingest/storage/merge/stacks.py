@@ -21,7 +21,9 @@ from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.rows import Rows, runs
 from ingest.storage.merge.service_kernels import used_nodes
 from ingest.storage.merge.service_symbols import ServiceSymbols, by_service
-from ingest.storage.merge.sources import AllSeries, Source
+from ingest.storage.merge.sources import AllSeries, Source, positions
+from ingest.storage.parts.grouping import distinct
+from ingest.storage.parts.series_table import Series, SeriesIndex
 
 _LOW32 = np.uint64(0xFFFFFFFF)
 
@@ -36,6 +38,12 @@ class NodeMap:
     old: U32
     new: U32
 
+    def convert(self, numbers: U32) -> U32:
+        """Return the new numbers. Those that are not in ``old`` become 0."""
+        table = np.zeros(int(max(numbers.max(initial=0), self.old.max(initial=0))) + 1, np.uint32)
+        table[self.old] = self.new
+        return table[numbers]
+
 
 @dataclass(frozen=True, slots=True)
 class Stacks:
@@ -43,6 +51,8 @@ class Stacks:
 
     symbols: ServiceSymbols
     node_maps: dict[int, NodeMap]  #: keyed by source number
+    label_sets: Series | None  #: None if no source has label sets
+    label_set_maps: dict[int, NodeMap]  #: like ``node_maps``, for the numbers of label sets
     sample_counts: I64  #: int64[rows]
     has_spans: bool
     has_traces: bool
@@ -53,6 +63,7 @@ class _Seen:
     """The stacks that occur in the selected rows of one source block."""
 
     keys: U64  #: ``service << 32 | node``, sorted and unique
+    label_sets: U32  #: sorted and unique
     sample_counts: I64
     has_spans: bool
     has_traces: bool
@@ -66,6 +77,7 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
     service = series.service[rows["series"]]
     store = SymbolStore()
     node_maps: dict[int, NodeMap] = {}
+    label_sets = _MergedLabelSets()
     seen: list[_Seen] = []
     shared_keys: U64 = np.zeros(0, np.uint64)
     mapped = 0
@@ -73,6 +85,8 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
         first, end = np.searchsorted(rows["source"], [number, number + 1]).tolist()
         seen.append(_scan(sources[number], service[first:end], rows[first:end], bounds))
         keys = seen[-1].keys
+        label_sets.add(number, sources[number], seen[-1].label_sets)
+        _check(sources[number], label_sets.index.memory_bytes, bounds.label_set_bytes, "bytes of sample labels")
         node_maps[number] = _merge_symbols(sources[number], store, np.unique(keys & _LOW32).astype(np.uint32))
         new = node_maps[number].new[np.searchsorted(node_maps[number].old, keys & _LOW32)]
         shared_keys = np.union1d(shared_keys, (keys & ~_LOW32) | new)
@@ -84,10 +98,29 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
     return Stacks(
         symbols,
         node_maps,
+        label_sets.index.table() if label_sets.maps else None,
+        label_sets.maps,
         np.concatenate([one.sample_counts for one in seen]),
         any(one.has_spans for one in seen),
         any(one.has_traces for one in seen),
     )
+
+
+class _MergedLabelSets:
+    """Collects the used label sets of all sources. Each is decoded only from the first source that has it."""
+
+    def __init__(self) -> None:
+        self.index = SeriesIndex()
+        self.index.add((), 0)
+        self.maps: dict[int, NodeMap] = {}
+
+    def add(self, number: int, source: Source, used: U32) -> None:
+        if (table := source.block.label_sets) is not None:
+            fingerprints = table.fingerprints()
+            for one in used[~np.isin(fingerprints[used], self.index.table().fingerprints())].tolist():
+                self.index.add(table.labels(one), int(fingerprints[one]))
+            new = positions(self.index.table().fingerprints(), fingerprints[used])
+            self.maps[number] = NodeMap(used, new.astype(np.uint32))
 
 
 def _merge_symbols(source: Source, store: SymbolStore, nodes: U32) -> NodeMap:
@@ -114,13 +147,17 @@ def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
     counts = np.zeros(len(rows), np.int64)
     has_spans = has_traces = False
     found: list[U64] = [np.zeros(0, np.uint64)]
+    label_sets = np.zeros(0, np.uint32)
     waiting = 0
     for _, group, part in runs(rows):
-        samples = source.groups.samples(group)
+        samples = source.groups.samples(group, not has_spans, not has_traces)
         place = rows["place"][part].astype(np.int64)
         counts[part] = samples.offsets[place + 1] - samples.offsets[place]
         has_spans = has_spans or _any_marked(samples.span.astype(np.bool_), samples.offsets, place)
         has_traces = has_traces or _any_marked(np.logical_or(*samples.trace.T), samples.offsets, place)
+        if source.block.has_label_sets:
+            own = source.groups.sample_groups(group, samples).take(place).label_set
+            label_sets = distinct(np.concatenate((label_sets, own)))[0].astype(np.uint32)
         keys = np.empty(int(counts[part].sum()), np.uint64)
         used = used_nodes(service[part], place, samples.offsets, samples.node, stamps, keys)
         found.append(np.unique(keys[:used]))
@@ -129,7 +166,7 @@ def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
             found = [np.unique(np.concatenate(found))]
             waiting = len(found[0])
             _check(source, waiting, bounds.nodes, "nodes of stacks")
-    return _Seen(np.unique(np.concatenate(found)), counts, has_spans, has_traces)
+    return _Seen(np.unique(np.concatenate(found)), label_sets, counts, has_spans, has_traces)
 
 
 def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:

@@ -19,6 +19,7 @@ import pyarrow.parquet as pq
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.storage.block.errors import BlockDamagedError, reading
+from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.meta import (
     HISTOGRAMS_FORMATS,
     HISTOGRAMS_VERSION,
@@ -29,7 +30,7 @@ from ingest.storage.block.meta import (
     BlockStats,
 )
 from ingest.storage.block.reader import Block
-from ingest.storage.block.writer import BlockIdentity, file_entry, footer_checksum, put_block
+from ingest.storage.block.writer import BlockIdentity, file_entry, put_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.metrics.block_series import CachedBlockSeries, MetricBlockSeries
 from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LABELS, Columns

@@ -9,6 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
+from ingest.storage.parts.sample_groups import SampleGroups
+from ingest.storage.parts.series_table import Series
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +26,7 @@ class PickedSamples:
     value: I64  #: int64[n], never 0
     span: U64  #: uint64[n], 0 = no span; empty if no sample of the part has a span
     trace: U64  #: uint64[n, 2], zeros = no trace; shape (0, 2) if no sample of the part has a trace
+    groups: SampleGroups | None = None  #: of the selected rows; None if the part has no label sets
 
 
 class Content(Protocol):
@@ -35,6 +38,10 @@ class Content(Protocol):
     @property
     def series(self) -> tuple[Labels, ...]:
         """Labels by series index."""
+
+    @property
+    def label_sets(self) -> Series | None:
+        """See :attr:`ingest.storage.parts.part.Part.label_sets`."""
 
     @property
     def fingerprints(self) -> U64:
@@ -108,6 +115,8 @@ class PartContent:
     sample_value: I64  #: int64[n], never 0
     sample_span: U64  #: uint64[n], 0 = no span; empty if no sample has a span
     sample_trace: U64  #: uint64[n, 2], zeros = no trace; shape (0, 2) if no sample has a trace
+    label_sets: Series | None = None
+    groups: SampleGroups | None = None
 
     @property
     def sample_counts(self) -> I64:
@@ -130,6 +139,7 @@ class PartContent:
 
     def picked(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows, without copying."""
+        groups = self.groups and self.groups.take(rows)
         return PickedSamples(
-            rows, self.sample_offsets, self.sample_node, self.sample_value, self.sample_span, self.sample_trace
+            rows, self.sample_offsets, self.sample_node, self.sample_value, self.sample_span, self.sample_trace, groups
         )

@@ -27,7 +27,8 @@ from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.projection import subset
 from ingest.profiles.stacks.projection_kernels import project_nodes
 from ingest.storage.parts.function_kernels import function_sums, outermost
-from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.part import Rows, RowSource
+from ingest.storage.parts.series_table import group_rows_by
 
 #: An Arrow table with :data:`SCHEMA`. If the table is not grouped by a key column, that column has empty strings.
 Costs = Any
@@ -97,17 +98,15 @@ def decode_costs(data: bytes) -> Costs:
     return pa.ipc.open_stream(data, options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()
 
 
-def costs_of_rows(part: Part, rows: Rows, choice: CostFilter) -> Costs:
+def costs_of_rows(part: RowSource, rows: Rows, choice: CostFilter) -> Costs:
     """Return the cost table of these rows, in the view that ``choice`` selects."""
-    series, of_row = np.unique(rows.series, return_inverse=True)
-    names = [label_value(part.series.labels(one), LABEL_PRIVATE_SERVICE_NAME) for one in series.tolist()]
-    numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
-    service = np.array([numbers[name] for name in names], np.int64)[of_row]
+    groups, service = group_rows_by(part.series, rows.series, [LABEL_PRIVATE_SERVICE_NAME])
+    names = [label_value(one, LABEL_PRIVATE_SERVICE_NAME) for one in groups]
     samples = (
         GroupedSamples.of_rows(service[run.at], run.offset, run.count, run.node, run.value)
         for run in part.runs(rows.row_index, False, False)
     )
-    return added(narrowed(table, choice) for table in calls(part.symbols(), list(numbers), samples))
+    return added(narrowed(table, choice) for table in calls(part.symbols(), names, samples))
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,12 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_labels
+from ingest.profiles.labels.selector import matchers_from_json, select_labels
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.storage.parts.grouping import Integers
+from ingest.storage.parts.labelled_series import match_series
 from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.series_table import Series
 
 
 class Deletion(msgspec.Struct, array_like=True, frozen=True):
@@ -44,43 +47,49 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
 _parsed = lru_cache(maxsize=1024)(matchers_from_json)
 
 
-class VisibleRows:
-    """Filters deleted rows and series out of parts."""
+class PartDeletions:
+    """The deletions that may affect one part. False if there are none."""
 
-    def __init__(self, deletions: Sequence[Deletion]) -> None:
-        self._deletions: list[tuple[Deletion, tuple[Matcher, ...]]] = [
-            (one, matchers_from_json(one.matchers)) for one in deletions
-        ]
+    def __init__(self, deletions: Sequence[Deletion], part: Part) -> None:
+        overlapping = (one for one in deletions if one.overlaps(part.min_time_ns, part.max_time_ns))
+        matches = ((one, match_series(part, _parsed(one.matchers))) for one in overlapping)
+        self._matches = [(one, match) for one, match in matches if len(match.possible)]
 
-    def is_whole(self, part: Part) -> bool:
-        """Return whether no deletion affects the part."""
-        return not self._in(part)
+    def __bool__(self) -> bool:
+        return bool(self._matches)
 
-    def rows(self, part: Part, rows: Rows) -> Rows:
-        """Return the rows of a part that are not deleted."""
-        if not self._deletions:
-            return rows
-        deleted = np.zeros(len(rows), np.bool_)
-        for one, series in self._in(part):
-            deleted |= np.isin(rows.series, series) & (rows.time_ns >= one.start_ns) & (rows.time_ns < one.end_ns)
-        return rows.take(np.flatnonzero(~deleted)) if deleted.any() else rows
+    @property
+    def affected(self) -> I64:
+        """The series that may have deleted samples, with repetitions."""
+        return np.concatenate([np.zeros(0, np.int64), *(match.possible for _, match in self._matches)])
 
-    def series(self, part: Part, series: I64) -> I64:
-        """Return the subset of ``series`` that still has rows in ``part`` after the deletions."""
-        found = [np.intersect1d(series, marked) for _, marked in self._in(part)]
-        if not found or not len(touched := np.unique(np.concatenate(found))):
-            return series
-        left = self.rows(part, part.rows(touched, part.min_time_ns, part.max_time_ns + 1)).series
-        return np.setdiff1d(series, np.setdiff1d(touched, left))
+    @property
+    def undecided(self) -> I64:
+        """The series in which sample labels decide what is deleted, with repetitions."""
+        return np.concatenate([np.zeros(0, np.int64), *(match.undecided for _, match in self._matches)])
 
-    def _in(self, part: Part) -> list[tuple[Deletion, I64]]:
-        """Return the deletions that match any series of the part, each with the series that it matches."""
-        selected = (
-            (one, part.select_series(matchers))
-            for one, matchers in self._deletions
-            if one.overlaps(part.min_time_ns, part.max_time_ns)
-        )
-        return [(one, series) for one, series in selected if len(series)]
+    def row_mask(self, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
+        """Return a mask of the stored rows that are deleted as a whole."""
+        return _deleted([(one, match.certain) for one, match in self._matches], series, time_ns)
+
+    def group_mask(self, table: Series, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
+        """Return a mask of the deleted sample groups, whose labels are in ``table``."""
+        return _deleted([(one, table.select(_parsed(one.matchers))) for one, _ in self._matches], series, time_ns)
+
+    def rows(self, rows: Rows) -> Rows:
+        """Return the stored rows that are not deleted as a whole."""
+        return rows.take(np.flatnonzero(~self.row_mask(rows.series, rows.time_ns))) if self else rows
+
+    def groups(self, table: Series, rows: Rows) -> Rows:
+        """Return the sample groups that are not deleted."""
+        return rows.take(np.flatnonzero(~self.group_mask(table, rows.series, rows.time_ns))) if self else rows
+
+
+def _deleted(matches: Sequence[tuple[Deletion, I64]], series: Integers, time_ns: I64) -> NDArray[np.bool_]:
+    deleted = np.zeros(len(series), np.bool_)
+    for one, matching in matches:
+        deleted |= np.isin(series, matching) & (time_ns >= one.start_ns) & (time_ns < one.end_ns)
+    return deleted
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.stacks.columns import I64
+from ingest.profiles.stacks.columns import I64, U64
 
 Integers = NDArray[np.integer[Any]]
 
@@ -55,3 +55,19 @@ def sum_by(keys: Sequence[Integers], *values: I64) -> list[I64]:
     for total, value in zip(sums, values, strict=True):
         np.add.at(total, group, value)
     return [*(key[member].astype(np.int64, copy=False) for key in keys), *sums]
+
+
+def first_occurrences(hashes: Sequence[U64]) -> I64:
+    """Return, for each row, the index of the first equal row. The columns are hashes, such as the halves of an id."""
+    keys, group = np.unique(np.bitwise_xor.reduce(hashes), return_inverse=True)
+    first = np.full(len(keys), len(group))
+    np.minimum.at(first, group, np.arange(len(group)))
+    if not all(np.array_equal(column[first[group]], column) for column in hashes):  # different rows with equal keys
+        _, first, group = np.unique(np.stack(hashes, axis=1), axis=0, return_index=True, return_inverse=True)
+    return first[group]
+
+
+def is_among(hashes: Sequence[U64], wanted: Sequence[U64]) -> NDArray[np.bool_]:
+    """Return a mask of the rows of ``hashes`` that also occur in ``wanted``."""
+    count = len(wanted[0])
+    return first_occurrences([np.concatenate(pair) for pair in zip(wanted, hashes, strict=True)])[count:] < count

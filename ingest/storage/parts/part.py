@@ -19,8 +19,9 @@ import numpy as np
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
-from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
-from ingest.storage.parts.sample_sums import SampleRun, SpanTotals
+from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile
+from ingest.storage.parts.sample_groups import SampleGroups
+from ingest.storage.parts.sample_sums import SampleSource, SpanTotals
 from ingest.storage.parts.series_table import Series
 
 
@@ -34,6 +35,11 @@ class Rows:
     id_hi: U64  #: uint64[R], first eight bytes of the profile id, big-endian
     id_lo: U64  #: uint64[R], last eight bytes of the profile id, big-endian
     total: I64  #: int64[R], sum of the row's values
+    profiles: I64  #: int64[R], the number of sample groups; queries count each as a profile
+
+    @property
+    def profile_count(self) -> int:
+        return int(self.profiles.sum())
 
     def __len__(self) -> int:
         return len(self.row_index)
@@ -47,6 +53,7 @@ class Rows:
             self.id_hi[index],
             self.id_lo[index],
             self.total[index],
+            self.profiles[index],
         )
 
 
@@ -64,18 +71,50 @@ class SeriesDigest:
     digest_lo: U64  #: uint64[D], sum of ``id_lo`` modulo 2**64
     min_time_ns: I64  #: int64[D]
     max_time_ns: I64  #: int64[D], inclusive
+    profiles: I64  #: int64[D], see :attr:`Rows.profiles`
 
     def take(self, index: I64) -> SeriesDigest:
         """Return the entries at the ascending positions ``index``."""
         return SeriesDigest(*(getattr(self, name)[index] for name in SeriesDigest.__slots__))
 
 
-class Part(Protocol):
-    """A readable set of one tenant's profiles, written by one instance: a head or a block."""
+class RowSource(SampleSource, Protocol):
+    """The labels and samples of selected rows: those of a part, or their sample groups."""
 
     @property
     def part_id(self) -> str:
         """The part's ULID. A block has the same ULID as the head that it was written from."""
+
+    @property
+    def series(self) -> Series:
+        """Labels and fingerprint of each series."""
+
+    def durations(self, row_index: I64) -> I64:
+        """Return int64[R], the duration of each of these rows in nanoseconds; 0 if its profile had none."""
+
+    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
+        """Return int64[R]: for each row, the sum of the samples that ``choice`` selects."""
+
+    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
+        """Yield the total of each span in each row, in batches of rows. Only samples that ``choice`` selects count."""
+
+    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
+        """Sum these rows' values per stack, counting only the samples that ``choice`` selects.
+
+        With ``by_name``, stack frames are identified by function name, which makes the result smaller. Otherwise they
+        are identified by location. A row that is listed twice counts twice: the caller must deduplicate profiles.
+        """
+
+    def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
+        """Return the rows merged by function name, and each function's total in each cell.
+
+        A cell is a group of rows, such as one time step or one instance. Each array in ``cells`` is int64[R] and
+        assigns every row to a cell. Passing several arrays computes several groupings in one call.
+        """
+
+
+class Part(RowSource, Protocol):
+    """A readable set of one tenant's profiles, written by one instance: a head or a block."""
 
     @property
     def tenant(self) -> str:
@@ -101,10 +140,6 @@ class Part(Protocol):
     def size_bytes(self) -> int:
         """Size in bytes: in memory for a head, on disk for a block."""
 
-    @property
-    def series(self) -> Series:
-        """Labels and fingerprint of each series."""
-
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy all matchers, ascending."""
 
@@ -117,60 +152,38 @@ class Part(Protocol):
         The series indexes must be in ascending order.
         """
 
-    def durations(self, row_index: I64) -> I64:
-        """Return int64[R], the duration of each of these rows in nanoseconds; 0 if its profile had none."""
+    @property
+    def is_compacted(self) -> bool:
+        """Whether compaction wrote the part."""
 
     @property
-    def node_count(self) -> int:
-        """Exclusive upper bound for the node numbers in samples."""
+    def has_label_sets(self) -> bool:
+        """Whether rows may have sample labels. Unlike :attr:`label_sets`, this reads nothing."""
 
-    def symbols(self) -> Symbols:
-        """Return the symbols that the samples' node numbers refer to."""
+    @property
+    def label_sets(self) -> Series | None:
+        """The distinct sample labels of the part, if any. Set 0 is empty, and has the fingerprint 0."""
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a non-zero value in ``node_self``.
+    def sample_groups(self, row_index: I64) -> SampleGroups:
+        """Return the groups of at least one row. The part must have label sets."""
 
-        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
-        """
-
-    def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows as runs (contiguous arrays). Each row is in exactly one run."""
-
-    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
-        """Return int64[R]: for each row, the sum of the samples that ``choice`` selects."""
-
-    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
-        """Yield the total of each span in each row, in batches of rows. Only samples that ``choice`` selects count."""
-
-    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
-        """Sum these rows' values per stack, counting only the samples that ``choice`` selects.
-
-        With ``by_name``, stack frames are identified by function name, which makes the result smaller. Otherwise they
-        are identified by location. A row that is listed twice counts twice: the caller must deduplicate profiles.
-        """
-
-    def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
-        """Return the rows merged by function name, and each function's total in each cell.
-
-        A cell is a group of rows, such as one time step or one instance. Each array in ``cells`` is int64[R] and
-        assigns every row to a cell. Passing several arrays computes several groupings in one call.
-        """
+    def series_label_sets(self, series: I64) -> tuple[I64, I64]:
+        """Return the sorted (series, label set) pairs that occur in these series. The part must have label sets."""
 
 
 def empty_rows() -> Rows:
     u64 = np.zeros(0, np.uint64)
     i64 = np.zeros(0, np.int64)
-    return Rows(i64, np.zeros(0, np.uint32), i64, u64, u64, i64)
+    return Rows(i64, np.zeros(0, np.uint32), i64, u64, u64, i64, i64)
 
 
-def ordered_rows(row_index: I64, series: U32, time_ns: I64, id_hi: U64, id_lo: U64, total: I64) -> Rows:
-    """Build :class:`Rows` from these columns, sorted by (series, time, id)."""
-    unordered = Rows(row_index, series, time_ns, id_hi, id_lo, total)
+def ordered_rows(unordered: Rows) -> Rows:
+    """Sort rows by (series, time, id)."""
     # The profiles of a series usually arrive in time order, and sorting by one key is several times faster.
-    rows = unordered.take(np.argsort(series, kind="stable"))
+    rows = unordered.take(np.argsort(unordered.series, kind="stable"))
     if ((rows.time_ns[1:] > rows.time_ns[:-1]) | (rows.series[1:] != rows.series[:-1])).all():
         return rows
-    return unordered.take(np.lexsort((id_lo, id_hi, time_ns, series)))
+    return unordered.take(np.lexsort((unordered.id_lo, unordered.id_hi, unordered.time_ns, unordered.series)))
 
 
 def series_digests(rows: Rows) -> SeriesDigest:
@@ -181,7 +194,7 @@ def series_digests(rows: Rows) -> SeriesDigest:
     """
     if len(rows) == 0:
         u64, i64 = np.zeros(0, np.uint64), np.zeros(0, np.int64)
-        return SeriesDigest(np.zeros(0, np.uint32), i64, u64, u64, i64, i64)
+        return SeriesDigest(np.zeros(0, np.uint32), i64, u64, u64, i64, i64, i64)
     first = np.flatnonzero(np.concatenate(([True], rows.series[1:] != rows.series[:-1])))
     return SeriesDigest(
         series=rows.series[first],
@@ -190,4 +203,5 @@ def series_digests(rows: Rows) -> SeriesDigest:
         digest_lo=np.add.reduceat(rows.id_lo, first),
         min_time_ns=np.minimum.reduceat(rows.time_ns, first),
         max_time_ns=np.maximum.reduceat(rows.time_ns, first),
+        profiles=np.add.reduceat(rows.profiles, first),
     )

@@ -9,20 +9,60 @@ from __future__ import annotations
 
 import sys
 import threading
+from abc import ABC, abstractmethod
 from array import array
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.storage.parts.grouping import Integers, distinct, group_rows
 
 #: Bytes per dict entry (hash, key, value and index), including free slots at the usual load of two thirds.
 _DICT_SLOT_BYTES = 100
 #: Evaluating a matcher on one series' labels costs as much as evaluating it on this many values.
 _VALUES_A_SERIES = 2
+
+
+@dataclass(frozen=True, slots=True)
+class LabelColumn:
+    """The values that some series have for one label, dictionary-encoded."""
+
+    values: Sequence[str]  #: distinct; may include strings that none of the series has
+    codes: I64  #: index into ``values`` per series; -1 if the series lacks the label
+
+    @classmethod
+    def overlaid(cls, length: int, pieces: Sequence[tuple[I64, LabelColumn]]) -> LabelColumn:
+        """Combine columns, each with the positions of its entries. A later piece overwrites an earlier one."""
+        numbers: dict[str, int] = {}
+        codes = np.full(length, -1, np.int64)
+        for at, piece in pieces:
+            used, renumbered = piece.used(), np.full(len(piece.values) + 1, -1, np.int64)
+            renumbered[used] = [numbers.setdefault(piece.values[code], len(numbers)) for code in used]
+            codes[at] = renumbered[piece.codes]
+        return cls(list(numbers), codes)
+
+    def used(self) -> list[int]:
+        """Return the distinct codes, without -1."""
+        is_used = np.zeros(len(self.values) + 1, np.bool_)
+        is_used[self.codes] = True
+        used: list[int] = np.flatnonzero(is_used[:-1]).tolist()
+        return used
+
+    def matches(self, matcher: Matcher) -> NDArray[np.bool_]:
+        """Return a mask of the entries that the matcher accepts. A missing label counts as empty."""
+        accepted = np.zeros(len(self.values) + 1, np.bool_)
+        if _needs_trying(matcher):
+            used = self.used()
+            accepted[[*used, -1]] = [*(matcher.matches(self.values[code]) for code in used), matcher.matches("")]
+        elif matcher.value in self.values:
+            accepted[self.values.index(matcher.value)] = True
+        return accepted[self.codes]
 
 
 class Series(Protocol):
@@ -52,20 +92,53 @@ class Series(Protocol):
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
         """Return the sorted non-empty values of a label in the given series, or in all series if ``series`` is None."""
 
-    def value_codes(self, name: str, series: I64) -> I64:
-        """Return an integer code for each series' value of the label ``name``.
-
-        Equal values get equal codes. A series without the label gets -1.
-        """
+    def column(self, name: str, series: I64) -> LabelColumn:
+        """Return the values that these series have for one label."""
 
 
-def group_series(table: Series, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:
+class ColumnarSeries(ABC):
+    """The methods of :class:`Series` that can be derived from :meth:`column`."""
+
+    @abstractmethod
+    def __len__(self) -> int: ...
+
+    @abstractmethod
+    def labels(self, series: int) -> Labels: ...
+
+    @abstractmethod
+    def column(self, name: str, series: I64) -> LabelColumn: ...
+
+    def all_labels(self) -> list[Labels]:
+        return [self.labels(series) for series in range(len(self))]
+
+    def select(self, matchers: Sequence[Matcher]) -> I64:
+        series = np.arange(len(self))
+        # The service and the type come first: blocks are sorted by them, so few other labels have to be decoded.
+        for matcher in sorted(matchers, key=lambda one: one.name not in (LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME)):
+            series = series[self.column(matcher.name, series).matches(matcher)]
+        return series
+
+    def label_values(self, name: str, series: I64 | None = None) -> list[str]:
+        column = self.column(name, np.arange(len(self)) if series is None else series)
+        return sorted(filter(None, map(column.values.__getitem__, column.used())))
+
+
+def group_series(table: Series | ColumnarSeries, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:
     """Group series by the labels in ``names``. Return the labels of each group, and the group of each series."""
-    first, group = np.zeros(min(len(series), 1), np.int64), np.zeros(len(series), np.int64)
-    for name in set(names):
-        codes = table.value_codes(name, series) + 1
-        _, first, group = np.unique(group * (codes.max(initial=0) + 1) + codes, return_index=True, return_inverse=True)
-    return [tuple([pair for pair in table.labels(one) if pair[0] in names]) for one in series[first].tolist()], group
+    columns = {name: table.column(name, series) for name in sorted(set(names))}
+    member, group = group_rows([column.codes + 1 for column in columns.values()], len(series))
+    pairs = [
+        [(name, column.values[code]) if code >= 0 else None for code in column.codes[member].tolist()]
+        for name, column in columns.items()
+    ]
+    return [tuple(filter(None, one)) for one in zip(*pairs, strict=True)] if pairs else [()] * len(member), group
+
+
+def group_rows_by(table: Series, row_series: Integers, names: Collection[str]) -> tuple[list[Labels], I64]:
+    """Like :func:`group_series`, for a column in which series occur many times."""
+    series, of_row = distinct(row_series)
+    groups, of_series = group_series(table, series, names)
+    return groups, of_series[of_row]
 
 
 class _Posting:
@@ -192,21 +265,20 @@ class SeriesTable:
         found = np.logical_or.reduceat(chosen[together], first) if having else first
         return sorted(having[value][0] for value in np.flatnonzero(found))
 
-    def value_codes(self, name: str, series: I64) -> I64:
-        """Return an integer code for each series' value of the label ``name``.
-
-        Equal values get equal codes. A series without the label gets -1.
-        """
+    def column(self, name: str, series: I64) -> LabelColumn:
+        """Return the values that these series have for one label."""
         if _VALUES_A_SERIES * len(series) < len(self._index._postings.get(name, ())):
-            known: dict[str | None, int] = {None: -1}
-            values = (dict(self.labels(one)).get(name) for one in series.tolist())
-            return np.array([known.setdefault(value, len(known)) for value in values], np.int64)
+            known: dict[str, int] = {}
+            own = (dict(self.labels(one)).get(name) for one in series.tolist())
+            numbers = [-1 if value is None else known.setdefault(value, len(known)) for value in own]
+            return LabelColumn(list(known), np.array(numbers, np.int64))
         with self._index._lock:
+            values = list(self._index._postings.get(name, ()))
             postings = [one.ids for one in self._index._postings.get(name, {}).values()]
             lengths, ids = list(map(len, postings)), np.frombuffer(b"".join(postings), np.uint32)
             codes = np.full(len(self._index), -1, np.int64)
         codes[ids] = np.repeat(np.arange(len(lengths)), np.array(lengths, np.int64))
-        return codes[series]
+        return LabelColumn(values, codes[series])
 
     def _any_present(self, values: dict[str, _Posting]) -> bool:
         return any(posting.ids[0] < self._count for posting in values.values())

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import ranges
 from ingest.profiles.gauges import process_of
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
-from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, U64, Symbols
-from ingest.storage.parts.part import Part
+from ingest.storage.parts.grouping import Integers, distinct
+from ingest.storage.parts.part import RowSource
 from ingest.storage.parts.sample_sums import SampleRun
 
 #: Resolution of a weight, relative to the largest weight. At this resolution, a sample value of 1 retains six
@@ -24,15 +24,16 @@ _RESOLUTION: Final = 2.0**-20
 _MAX_SUM: Final = 2.0**56
 
 
-def processes(part: Part) -> U64:
-    """Return uint64[series], the id of the process that each series comes from.
+def processes(part: RowSource, row_series: Integers) -> U64:
+    """Return the id of the process that each of these series comes from.
 
     For a series without sample labels, the process id is the series' fingerprint.
     """
-    found = part.series.fingerprints().copy()
-    for series in part.series.select([Matcher(LABEL_SAMPLE_LABELS, "!=", "")]).tolist():
-        found[series] = process_of(part.series.labels(series))
-    return found
+    series, of_row = distinct(row_series)
+    found = part.series.fingerprints()[series]
+    for at in np.flatnonzero(part.series.column(LABEL_SAMPLE_LABELS, series).codes >= 0).tolist():
+        found[at] = process_of(part.series.labels(int(series[at])))
+    return found[of_row]
 
 
 def unit_of(weights: NDArray[np.float64], total: I64) -> float:
@@ -54,7 +55,7 @@ def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
 class WeightedRows:
     """A :class:`~ingest.storage.parts.sample_sums.SampleSource` that multiplies the values of each row by a factor."""
 
-    part: Part
+    part: RowSource
     factor: NDArray[np.float64]  #: one per entry of the ``row_index`` that :meth:`runs` is called with
 
     @property

@@ -23,7 +23,7 @@ from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.reader import Block
 from ingest.storage.parts import costs
 from ingest.storage.parts.costs import Costs, GroupedSamples
-from ingest.storage.rollups.groups import groups_of
+from ingest.storage.rollups.groups import GroupedProfiles
 from ingest.storage.rollups.reader import lies_in
 from ingest.storage.rollups.write_options import rollup_file
 
@@ -44,11 +44,13 @@ def write_costs(block: Block, _retained: Collection[str], path: Path) -> None:
 
     Raises BlockDamagedError, or OSError if the disk fails.
     """
-    groups, series_group = groups_of(block.series.all_labels(), ())
+    grouped = GroupedProfiles(block, ())
+    groups, series_group = grouped.groups, grouped.series_group
+    digests = block.digests(np.arange(len(series_group)))
     services = [group.service for group in groups]
-    counts = np.bincount(series_group, np.diff(block.series.first_rows()), len(groups))
+    counts = np.bincount(series_group, digests.profiles, len(groups))
     oldest_ns = np.full(len(groups), block.max_time_ns)
-    np.minimum.at(oldest_ns, series_group, block.digests(np.arange(len(series_group))).min_time_ns)
+    np.minimum.at(oldest_ns, series_group, digests.min_time_ns)
     profiles: dict[str, dict[str, int]] = {}
     first_ns: dict[str, dict[str, int]] = {}
     with rollup_file(path, block, SCHEMA, ["profile_type", "view", *costs.KEYS], _BOUNDED) as writer:

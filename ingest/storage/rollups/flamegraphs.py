@@ -25,7 +25,7 @@ from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
-from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
+from ingest.storage.rollups.groups import GroupedProfiles, key_columns, sections_of
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
@@ -46,13 +46,12 @@ def write_flamegraphs(block: Block, retained: Collection[str], path: Path) -> No
 
     Raises BlockDamagedError, or OSError if the disk fails.
     """
-    sums = _Sums(block, retained)
-    rows = block.row_groups()
+    profiles = GroupedProfiles(block, retained)
+    sums = _Sums(block, profiles)
     columns = schema.FLAMEGRAPHS, schema.FLAMEGRAPH_DICTIONARIES, schema.FLAMEGRAPH_STATISTICS
     with rollup_file(path, block, *columns) as writer:
-        for number in range(len(rows.extents)):
-            here = rows.rows(number)
-            sums.add(here.series, here.time_ns, sums.gauges.weighted(number, rows.samples(number, False, False)))
+        for batch in profiles.read(sums.gauges.weighted):
+            sums.add(*batch)
             if sums.entries > MAX_ENTRIES:
                 sums.write(writer)
         sums.write(writer)
@@ -83,8 +82,8 @@ class _RowGroup:
 class _Sums:
     """Accumulates the value of each node of the call tree, separately for each hour and group of series."""
 
-    def __init__(self, block: Block, retained: Collection[str]) -> None:
-        groups, self._series_group = groups_of(block.series.all_labels(), retained)
+    def __init__(self, block: Block, profiles: GroupedProfiles) -> None:
+        groups = profiles.groups
         symbols = block.symbols()
         every = np.ones(symbols.node_count, np.int64)
         # Unsymbolized native frames retain their addresses, so that they can be symbolized when the file is read.
@@ -98,15 +97,15 @@ class _Sums:
         self._first_hour = block.min_time_ns // NS_PER_HOUR
         self._hours = block.max_time_ns // NS_PER_HOUR - self._first_hour + 1
         self._keys = key_columns(groups)
-        self.gauges = GaugeCells(block, groups, self._series_group, self._hours)
+        self.gauges = GaugeCells(block, groups, profiles.series_group, self._hours)
         self._section = sections_of(groups)
         self._profiles = np.zeros(len(groups) * self._hours, np.int64)
         self._waiting: list[tuple[I64, I64]] = []
         self.entries = 0
 
-    def add(self, series: I64, time_ns: I64, samples: RowGroupSamples) -> None:
-        """Add the rows of a row group, given their series, timestamps and samples."""
-        cells = self._series_group[series] * self._hours + time_ns // NS_PER_HOUR - self._first_hour
+    def add(self, group: I64, time_ns: I64, samples: RowGroupSamples) -> None:
+        """Add the rows of a row group, given their roll-up groups, timestamps and samples."""
+        cells = group * self._hours + time_ns // NS_PER_HOUR - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)
         keys = np.repeat(cells, np.diff(samples.offsets)) * len(self._parents) + self._node_map[samples.node]
         self._waiting.append(_summed(keys, samples.value))

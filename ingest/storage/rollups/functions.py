@@ -25,7 +25,7 @@ from ingest.storage.parts.function_kernels import COLUMNS, function_sums, outerm
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
-from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
+from ingest.storage.rollups.groups import GroupedProfiles, RollupGroup, key_columns
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
@@ -39,14 +39,11 @@ def write_functions(block: Block, retained: Collection[str], path: Path) -> None
 
     Raises BlockDamagedError, or OSError if the disk fails.
     """
-    groups, series_group = groups_of(block.series.all_labels(), retained)
-    sums = _Sums(groups, series_group, block)
-    rows = block.row_groups()
+    profiles = GroupedProfiles(block, retained)
+    sums = _Sums(profiles.groups, profiles.series_group, block)
     with rollup_file(path, block, schema.SCHEMA, schema.DICTIONARIES, schema.STATISTICS) as writer:
-        for number in range(len(rows.extents)):
-            here = rows.rows(number)
-            samples = sums.gauges.weighted(number, rows.samples(number, False, False))
-            sums.add(series_group[here.series], here.time_ns, samples)
+        for batch in profiles.read(sums.gauges.weighted):
+            sums.add(*batch)
             if sums.entries > MAX_ENTRIES:
                 sums.combine()
                 if sums.entries > MAX_ENTRIES // 2:

@@ -46,7 +46,6 @@ class GaugeCells:
         self._unit_ns = np.zeros(len(groups))  # unit of the weighted samples, per group
         self._totals, self._integrals = np.zeros((2, len(groups) * hours))
         self._first_rows = np.cumsum([0, *(one.rows for one in block.row_groups().extents)])
-        process = processes(block)
         factors: list[tuple[I64, NDArray[np.float64]]] = [(np.zeros(0, np.int64), np.zeros(0))]  # row index, factor
         covered = [(np.zeros(0, np.int64),) * 3]  # cell, start, end
         sections = sections_of(groups)
@@ -57,7 +56,7 @@ class GaugeCells:
             rows = block.rows(np.flatnonzero(np.isin(series_group, own)), block.min_time_ns, block.max_time_ns + 1)
             series = rows.series.astype(np.int64)
             start_ns, end_ns = _holds_by_hour(
-                with_unmarked_samples(process[series], rows.time_ns, series, block.series.labels),
+                with_unmarked_samples(processes(block, series), rows.time_ns, series, block.series.labels),
                 rows.time_ns,
                 block.durations(rows.row_index),
                 block.min_time_ns // NS_PER_HOUR * NS_PER_HOUR,

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, label_value
+from ingest.profiles.labels.labels import (
+    LABEL_PRIVATE_SERVICE_NAME,
+    LABEL_PROFILE_TYPE,
+    label_value,
+    with_sample_labels,
+)
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.storage.block.reader import Block
+from ingest.storage.block.row_groups import RowGroupSamples
+from ingest.storage.parts.grouping import Integers, distinct
+from ingest.storage.parts.sample_groups import offsets_of
+from ingest.storage.parts.series_table import group_series
 from ingest.storage.rollups import schema
 
 
@@ -22,20 +32,56 @@ class RollupGroup:
     profile_type: str
     labels: Labels
 
+    def without(self, names: Collection[str]) -> RollupGroup:
+        return replace(self, labels=tuple(pair for pair in self.labels if pair[0] not in names))
 
-def groups_of(series: Sequence[Labels], retained: Collection[str]) -> tuple[list[RollupGroup], I64]:
-    """Return the sorted groups of series, and an int64 array with the group number of each series."""
-    found = [
-        RollupGroup(
-            label_value(labels, LABEL_PRIVATE_SERVICE_NAME),
-            label_value(labels, LABEL_PROFILE_TYPE),
-            tuple(pair for pair in labels if pair[0] in retained),
-        )
-        for labels in series
-    ]
-    groups = sorted(set(found))
-    numbers = {group: number for number, group in enumerate(groups)}
-    return groups, np.array([numbers[group] for group in found], np.int64)
+
+class GroupedProfiles:
+    """Reads the profiles of a block with the roll-up group of each. Every sample group counts as a profile."""
+
+    def __init__(self, block: Block, retained: Collection[str]) -> None:
+        self._block = block
+        series = np.arange(len(block.series))
+        names = {*retained, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE}
+        senders, self._sender = group_series(block.series, series, names)
+        label_sets: list[Labels] = [()]
+        self._label_set: I64 = np.zeros(1, np.int64)
+        if block.label_sets is not None:
+            label_sets, self._label_set = group_series(block.label_sets, np.arange(len(block.label_sets)), retained)
+        self._width = len(label_sets)
+        self._keys = distinct(self._key(series, series * 0))[0]
+        if self._width > 1:
+            self._keys = np.union1d(self._keys, distinct(self._key(*block.series_label_sets(series)))[0])
+        pairs = (divmod(key, self._width) for key in self._keys.tolist())
+        found = [_group_of(with_sample_labels(senders[own], label_sets[more]), retained) for own, more in pairs]
+        self.groups = sorted(set(found))
+        numbers = {group: number for number, group in enumerate(self.groups)}
+        self._numbers = np.array([numbers[group] for group in found], np.int64)
+        #: The group of each series' samples without labels.
+        self.series_group = self._group(series, series * 0)
+
+    def read(
+        self, weighted: Callable[[int, RowGroupSamples], RowGroupSamples] = lambda _, samples: samples
+    ) -> Iterator[tuple[I64, I64, RowGroupSamples]]:
+        """Yield the roll-up groups, timestamps and samples of the profiles in each row group that has any."""
+        stored = self._block.row_groups()
+        for number in range(len(stored.extents)):
+            rows, samples = stored.rows(number), weighted(number, stored.samples(number, False, False))
+            groups = stored.sample_groups(number, samples)
+            if len(row := groups.rows()):
+                group = self._group(rows.series[row], groups.label_set)
+                yield group, rows.time_ns[row], replace(samples, offsets=offsets_of(groups.size))
+
+    def _key(self, series: I64, label_set: Integers) -> I64:
+        return self._sender[series] * self._width + self._label_set[label_set]
+
+    def _group(self, series: I64, label_set: Integers) -> I64:
+        return self._numbers[np.searchsorted(self._keys, self._key(series, label_set))]
+
+
+def _group_of(labels: Labels, retained: Collection[str]) -> RollupGroup:
+    service, profile_type = label_value(labels, LABEL_PRIVATE_SERVICE_NAME), label_value(labels, LABEL_PROFILE_TYPE)
+    return RollupGroup(service, profile_type, tuple(pair for pair in labels if pair[0] in retained))
 
 
 def sections_of(groups: Sequence[RollupGroup]) -> I64:

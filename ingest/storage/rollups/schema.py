@@ -9,6 +9,7 @@ import pyarrow as pa
 FUNCTIONS_1H: Final = "functions_1h.parquet"
 FLAMEGRAPHS_1H: Final = "flamegraphs_1h.parquet"
 COSTS: Final = "costs.parquet"
+CALLS_1H: Final = "calls_1h.parquet"
 
 
 def _field(name: str, of: Any, nullable: bool = False) -> Any:
@@ -70,3 +71,18 @@ FLAMEGRAPH_STATISTICS: Final = ["service_name", "profile_type", "step_ns"]
 FLAMEGRAPH_DICTIONARIES: Final = [
     "service_name", "profile_type", "labels.key_value.key", "labels.key_value.value", FUNCTION_NAMES,
 ]  # fmt: skip
+
+
+CALLS: Final = pa.schema(
+    [
+        _field("service_name", pa.string()),
+        _field("profile_type", pa.string()),
+        _field("labels", LABELS),
+        _field("by_handler", pa.bool_()),
+        _list("times_ns", pa.int64()),
+        _list("functions", pa.string()),
+        _list("values", pa.int64()),
+        _list("profiles", pa.int64()),
+    ]
+)
+CALL_LISTS: Final = ["times_ns", "functions", "values", "profiles"]

@@ -6,12 +6,15 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
+from typing import Any
 
+from django.core.management.base import CommandParser
 from django.core.management.commands import migrate
 from django.db import DatabaseError, connection
 
-from ingest.adapters.catalogue import identity_records
+from ingest.adapters.catalogue import identity_records, storage_format
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.models import StorageFormatRecord
 from ingest.storage.files.errors import StorageError
 from phlareweb.management.schema_changes import SchemaChanges
 
@@ -20,6 +23,26 @@ class Command(migrate.Command):
     """Applies migrations, then checks the database against the bucket."""
 
     autodetector = SchemaChanges
+
+    def add_arguments(self, parser: CommandParser) -> None:
+        super().add_arguments(parser)
+        parser.add_argument(
+            "--finish-upgrade",
+            action="store_true",
+            help="Start using the storage formats of this version. Run this once no earlier version is running.",
+        )
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        """Migrate. A new database uses the current storage formats at once, and any other only on request."""
+        is_new = not any(name.startswith("ingest_") for name in connection.introspection.table_names())
+        super().handle(*args, **options)
+        is_dry_run = options["plan"] or options["check_unapplied"]
+        if is_dry_run or StorageFormatRecord._meta.db_table not in connection.introspection.table_names():
+            return
+        if is_new or options["finish_upgrade"]:
+            storage_format.enable_label_sets(has_profiles=not is_new)
+        elif options["verbosity"] and storage_format.label_sets_from_ns() is None:
+            self.stdout.write("Once all processes run this version, run `phlareweb migrate --finish-upgrade`.")
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Migrate, then compare the database with the bucket, so that no query uses a stale catalogue.

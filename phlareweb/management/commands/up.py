@@ -24,6 +24,7 @@ from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
 from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.storage_format import label_sets_from_ns
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.administration.identity import RESTORE_MARK
 from ingest.jit import compilation, kernel_cache
@@ -250,6 +251,8 @@ def _must_migrate() -> bool:
     try:
         executor = MigrationExecutor(connection)
         if executor.migration_plan(executor.loader.graph.leaf_nodes()):
+            return True
+        if settings.REDIS_IS_EMBEDDED and label_sets_from_ns() is None:  # an unfinished upgrade
             return True
         return not settings.S3_BUCKET and read_pairing(blocks_bucket()).is_behind
     except (DatabaseError, StorageError):

@@ -131,9 +131,11 @@ class Scenario:
 
     def _delete(self) -> str:
         row = self._rng.choice(self._retained())
-        names = ("service_name", self._rng.choice(["pod", "version"]))
+        names = ("service_name", self._rng.choice(["pod", "version", "route"]))
         last_ms = min(self._now_ms, row.time_ms + self._rng.randrange(2 * MINUTE_MS, 12 * MINUTE_MS))
-        deletion = Query("", tuple(Condition(name, "=", row.labels[name]) for name in names), row.time_ms, last_ms)
+        deletion = Query(
+            "", tuple(Condition(name, "=", row.labels.get(name, "")) for name in names), row.time_ms, last_ms
+        )
         self._deployment.delete(deletion)
         self._model.delete(deletion)
         self._is_compacted, self._touched = False, [row]

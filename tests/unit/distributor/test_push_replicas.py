@@ -12,6 +12,7 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.push import REASON_OF_CODE, RETRY_AFTER_SECONDS, Distributor
 from ingest.distributor.types import Outcome, PushResult, RawSeries
+from ingest.profiles.prepare import NEVER_NS
 from ingest.profiles.reasons import Reason, Rejection, http_status
 from ingest.profiles.record.acks import AckCode
 from tests.support.cluster.marked_profiles import marked_profile
@@ -127,7 +128,8 @@ def test_split_profile_reports_its_stored_and_rejected_parts() -> None:
 
     for code, outcome in ((REJECTS, Outcome.REJECTED), (FAILS, Outcome.FAILED)):
         ingesters = ScriptedIngesters(always(OK, OK, OK, code, code, code), place)
-        result = ingesters.push(RawSeries((("__name__", "cpu"),), (split_profile("/cart", "/home"),)))
+        series = RawSeries((("__name__", "cpu"),), (split_profile("/cart", "/home"),))
+        result = ingesters.distributor(label_sets_from_ns=lambda: NEVER_NS).push("team-a", [series], "push-1")
         ingesters.batcher.close()
         [item] = result.items
         assert (item.outcome, len(item.profile_ids)) == (outcome, 1 if outcome is Outcome.REJECTED else 0)

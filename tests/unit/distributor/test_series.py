@@ -117,11 +117,17 @@ def test_each_sample_type_is_a_series(tenant: Tenant) -> None:
     assert tenant.outcome(0) is Outcome.STORED
 
 
-def test_series_of_a_split_profile_are_stored_up_to_the_limit(tenant: Tenant) -> None:
+def test_sample_labels_do_not_count_towards_the_limit(tenant: Tenant) -> None:
+    samples = [Sample((("f", "a", 1),), (1,), (("route", f"/{number}"),)) for number in range(50)]
+    (item,) = tenant.push(RawSeries((("__name__", "cpu"),), (Profile(samples, time_ns=NOW_NS).encode(),)))
+    assert (item.outcome, len(set(item.profile_ids)), tenant.registry.active("team-a")) == (Outcome.STORED, 50, 1)
+
+
+def test_series_of_a_gauge_with_sample_labels_are_stored_up_to_the_limit(tenant: Tenant) -> None:
     samples = [Sample((("f", "a", 1),), (1,), (("route", f"/{number}"),)) for number in range(5)]
-    labels = (("__name__", "cpu"), ("service_name", "web"))
+    labels = (("__name__", "memory"), ("service_name", "web"))
     (item,) = tenant.push(
-        RawSeries(labels, (Profile(samples, types=[("cpu", "nanoseconds")], time_ns=NOW_NS).encode(),))
+        RawSeries(labels, (Profile(samples, types=[("inuse_space", "bytes")], time_ns=NOW_NS).encode(),))
     )
     assert (item.outcome, item.reason, item.series_count) == (Outcome.REJECTED, Reason.SERIES_LIMIT, 3)
     (batch,) = tenant.ingesters.batches

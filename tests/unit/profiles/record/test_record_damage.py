@@ -237,7 +237,8 @@ def test_the_bound_of_a_body_is_far_above_any_profile_that_the_limits_let_throug
 @pytest.mark.parametrize(
     ("at", "value", "says"),
     [
-        pytest.param(4, 3, "version 3", id="a version of the future"),
+        pytest.param(4, 5, "version 5", id="a version of the future"),
+        pytest.param(4, 3, "label sets", id="a version that has label sets"),
         pytest.param(4, 2, "a body of", id="a version that has a column more"),
         pytest.param(6, 2, "flags 2", id="a flag of the future"),
         pytest.param(6, 1, "decompress", id="a plain body that claims to be compressed"),

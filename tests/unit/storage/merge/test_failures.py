@@ -51,7 +51,8 @@ def test_a_block_that_does_not_fit_is_rejected_before_any_of_its_data_is_read(
     def read(*_: object) -> None:
         raise AssertionError("it was read")
 
-    for name in ("_load_series", "_row_columns", "symbols"):
+    monkeypatch.setattr(Block, "series", property(read))
+    for name in ("_row_columns", "symbols"):
         monkeypatch.setattr(Block, name, read)
     with pytest.raises(CompactionTooLargeError, match=why) as raised:
         compact(blocks[::-1], NS_PER_HOUR, tmp_path / "out", ulids(), bounds=replace(BOUNDS, **{bound: most}))

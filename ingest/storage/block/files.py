@@ -1,0 +1,71 @@
+"""Opens the Parquet files of a block, and checks them against ``meta.json``."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any, Final
+
+import pyarrow.parquet as pq
+import xxhash
+
+from ingest.storage.block import schema
+from ingest.storage.block.errors import reading
+from ingest.storage.block.meta import BlockMeta
+from ingest.storage.block.symbol_tables import TEXTS
+
+_FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (4)
+_LABELS: Final = ("labels.key_value.key", "labels.key_value.value")
+#: The string columns that are read as dictionaries.
+_DICTIONARIES: Final = {**TEXTS, schema.SERIES: ("profile_type", "service_name", *_LABELS), schema.LABEL_SETS: _LABELS}
+#: Smaller footers are parsed too quickly to be worth caching.
+_CACHED_ROW_GROUPS: Final = 8
+_COLUMN_CHUNK_BYTES: Final = 800  # in a parsed footer
+
+
+class BlockFiles:
+    """The data files of one block. Thread-safe."""
+
+    def __init__(self, directory: Path, meta: BlockMeta) -> None:
+        self._directory = directory
+        self.meta = meta
+        self._profiles_footer: Any = None
+        self.memory_bytes = 0
+
+    def open(self, path: str, *, memory_map: bool = True) -> Any:
+        """Open one file. Raises BlockDamagedError."""
+        entry, full = self.meta.file(path), self._directory / path
+        footer = self._profiles_footer if path == schema.PROFILES else None
+        with self.reading(path):
+            if footer is None and footer_checksum(full) != entry.footer_xxh64:
+                raise ValueError("the footer does not match meta.json")
+            file = pq.ParquetFile(
+                full,
+                metadata=footer,
+                memory_map=memory_map,
+                page_checksum_verification=True,
+                read_dictionary=_DICTIONARIES.get(path),
+            )
+            if file.metadata.num_rows != entry.rows:
+                raise ValueError(f"has {file.metadata.num_rows} rows, but meta.json says {entry.rows}")
+        if path == schema.PROFILES and footer is None and file.num_row_groups >= _CACHED_ROW_GROUPS:
+            self._profiles_footer = file.metadata
+            self.memory_bytes = file.num_row_groups * file.metadata.num_columns * _COLUMN_CHUNK_BYTES
+        return file
+
+    def reading(self, path: str) -> AbstractContextManager[None]:
+        """Return a context that reports errors as damage to the file ``path``."""
+        return reading(self.meta.ulid, path)
+
+
+def footer_checksum(path: Path) -> str:
+    """Return the xxhash64 of a Parquet file's footer. Raises ValueError if the file has no footer."""
+    size = path.stat().st_size
+    with path.open("rb") as file:
+        file.seek(max(size - _FOOTER_TAIL_BYTES, 0))
+        tail = file.read()
+        length = int.from_bytes(tail[:4], "little") + _FOOTER_TAIL_BYTES
+        if len(tail) != _FOOTER_TAIL_BYTES or length > size:
+            raise ValueError("no Parquet footer")
+        file.seek(size - length)
+        return xxhash.xxh64_hexdigest(file.read(length))

@@ -1,0 +1,116 @@
+"""Selectors and label listings for parts whose samples have labels of their own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, with_sample_labels
+from ingest.profiles.labels.profile_type import is_gauge_id
+from ingest.profiles.labels.sample_labels import can_label_samples
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.storage.parts.grouping import Integers, distinct, group_rows
+from ingest.storage.parts.part import Part
+from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn, Series
+
+
+class LabelledSeries(ColumnarSeries):
+    """Combinations of a stored series and a label set. These are the series that queries see."""
+
+    def __init__(self, part: Part, sender: I64, label_set: I64) -> None:
+        assert part.label_sets is not None
+        self._senders: Series = part.series
+        self._label_sets: Series = part.label_sets
+        self.sender = sender  #: index into the part's series
+        self.label_set = label_set  #: index into the part's label sets
+
+    @classmethod
+    def of_groups(cls, part: Part, sender: Integers, label_set: Integers) -> tuple[LabelledSeries, I64]:
+        """Return the distinct combinations in two columns, and the combination of each entry."""
+        member, series = group_rows((distinct(sender)[1], distinct(label_set)[1]), len(sender))
+        return cls(part, sender[member].astype(np.int64), label_set[member].astype(np.int64)), series
+
+    def __len__(self) -> int:
+        return len(self.sender)
+
+    def labels(self, series: int) -> Labels:
+        """Return the labels of the sender and of the samples together."""
+        sender, label_set = int(self.sender[series]), int(self.label_set[series])
+        return with_sample_labels(self._senders.labels(sender), self._label_sets.labels(label_set))
+
+    def fingerprints(self) -> U64:
+        """Return the fingerprint of each sender, by which the querier knows its rows."""
+        return self._senders.fingerprints()[self.sender]
+
+    def label_names(self, series: I64 | None = None) -> list[str]:
+        """Return the sorted label names of the given series, or of all series if the argument is None."""
+        at = slice(None) if series is None else series
+        senders, label_sets = distinct(self.sender[at])[0], distinct(self.label_set[at])[0]
+        return sorted({*self._senders.label_names(senders), *self._label_sets.label_names(label_sets)})
+
+    def column(self, name: str, series: I64) -> LabelColumn:
+        """Return the values that these series have for one label."""
+        own = self._senders.column(name, self.sender[series])
+        lacking = np.flatnonzero(own.codes < 0)
+        if not (len(lacking) and can_label_samples(name)):
+            return own
+        of_samples = self._label_sets.column(name, self.label_set[series[lacking]])
+        if len(lacking) == len(series):
+            return of_samples
+        return LabelColumn.overlaid(len(series), [(np.arange(len(series)), own), (lacking, of_samples)])
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesMatch:
+    """The stored series that a selector matches, as ascending indexes."""
+
+    possible: I64  #: some of their samples may match
+    undecided: I64  #: the subset of ``possible`` in which that depends on sample labels
+
+    @property
+    def certain(self) -> I64:
+        """The series whose samples all match."""
+        return np.setdiff1d(self.possible, self.undecided) if len(self.undecided) else self.possible
+
+
+def match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
+    """Match a selector against the labels of the senders."""
+    on_either = [one for one in matchers if can_label_samples(one.name)] if part.has_label_sets else []
+    series = part.select_series([one for one in matchers if one not in on_either])
+    is_undecided = np.zeros(len(series), np.bool_)
+    for matcher in on_either:
+        column = part.series.column(matcher.name, series)
+        is_open = _may_have_label_sets(part, series, column.codes < 0)
+        # Compaction may have moved the matching groups to another block. The remaining row must still be found, so that
+        # the querier ignores the row's uncompacted replicas.
+        if is_open.any() and not part.is_compacted and matcher.name not in _sample_label_names(part):
+            is_open[:] = False
+        is_possible = is_open | column.matches(matcher)
+        series, is_undecided = series[is_possible], (is_undecided | is_open)[is_possible]
+    return SeriesMatch(series, series[is_undecided])
+
+
+def has_sample_labels(part: Part, series: I64, names: Iterable[str]) -> bool:
+    """Return whether samples of these series may have one of the labels in ``names``."""
+    return part.has_label_sets and any(
+        name in _sample_label_names(part)
+        and _may_have_label_sets(part, series, part.series.column(name, series).codes < 0).any()
+        for name in filter(can_label_samples, names)
+    )
+
+
+def _may_have_label_sets(part: Part, series: I64, among: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    """Remove gauges from the mask ``among``. The sample labels of a gauge are part of its series."""
+    if not among.any():
+        return among
+    types = part.series.column(LABEL_PROFILE_TYPE, series)
+    is_gauge: NDArray[np.bool_] = np.array([*map(is_gauge_id, types.values), False])
+    return among & ~is_gauge[types.codes]
+
+
+def _sample_label_names(part: Part) -> list[str]:
+    return [] if part.label_sets is None else part.label_sets.label_names()

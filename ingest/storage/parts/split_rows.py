@@ -1,0 +1,106 @@
+"""Presents each sample group of some rows as a row of its own, so that every operation can use sample labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.coverage import ranges
+from ingest.profiles.function_sums import FunctionSums
+from ingest.profiles.labels.sample_labels import GROUP_ID_MASK
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile
+from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.storage.files.errors import StorageError
+from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.grouping import distinct
+from ingest.storage.parts.labelled_series import LabelledSeries
+from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.sample_groups import offsets_of
+from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
+
+#: Rows are split in batches of about this many groups. A group takes about 150 bytes while it is processed.
+BATCH_GROUPS: Final = 1 << 18
+
+
+def split_rows(part: Part, rows: Rows) -> Iterator[SplitRows]:
+    """Split rows of a part that has label sets, in batches of whole series."""
+    first = np.flatnonzero(np.diff(rows.series.astype(np.int64), prepend=-1))
+    batch = offsets_of(rows.profiles)[first] // BATCH_GROUPS
+    for start, end in pairwise([*first[np.diff(batch, prepend=-1) > 0].tolist(), len(rows)]):
+        yield SplitRows(part, rows.take(np.arange(start, end)))
+
+
+class SplitRows:
+    """A :class:`~ingest.storage.parts.part.RowSource` whose rows are the sample groups of stored rows."""
+
+    def __init__(self, part: Part, rows: Rows) -> None:
+        groups = part.sample_groups(rows.row_index)
+        self.part_id, self.node_count = part.part_id, part.node_count
+        self._part, self._stored = part, rows
+        self._row, self._start, self._size = groups.rows(), groups.starts(), groups.size
+        self.series, self._series = LabelledSeries.of_groups(part, rows.series[self._row], groups.label_set)
+
+    def rows(self, series: I64, with_totals: bool) -> Rows:
+        """Return the groups of these series, in the order of the stored rows.
+
+        Totals are computed from the samples. Without ``with_totals`` they are 0.
+        """
+        assert self._part.label_sets is not None
+        is_wanted = np.zeros(len(self.series), np.bool_)
+        is_wanted[series] = True
+        index = np.flatnonzero(is_wanted[self._series])
+        stored, row, of_row = self._stored, self._row[index], self._series[index]
+        id_bits = self._part.label_sets.fingerprints()[self.series.label_set] & np.uint64(GROUP_ID_MASK)
+        return Rows(
+            index,
+            of_row.astype(np.uint32),
+            stored.time_ns[row],
+            stored.id_hi[row],
+            stored.id_lo[row] ^ id_bits[of_row],
+            self.row_totals(index, EVERY_SAMPLE) if with_totals else np.zeros(len(index), np.int64),
+            np.ones(len(index), np.int64),
+        )
+
+    def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
+        """Yield the samples of these groups. Raises StorageError if a group extends beyond its row."""
+        stored, of_group = distinct(self._row[row_index])
+        order, counts = np.argsort(of_group, kind="stable"), np.bincount(of_group)
+        first = offsets_of(counts)
+        for run in self._part.runs(self._stored.row_index[stored], with_spans, with_traces):
+            row, position = ranges(first[run.at], counts[run.at])
+            at = order[position]
+            start, size = self._start[row_index[at]], self._size[row_index[at]].astype(np.int64)
+            if (start + size > run.count[row]).any():
+                raise StorageError("the groups of a row have more samples than the row")
+            yield SampleRun(at, run.offset[row] + start, size, run.node, run.value, run.span, run.trace)
+
+    def durations(self, row_index: I64) -> I64:
+        return self._part.durations(self._stored.row_index)[self._row[row_index]]
+
+    def symbols(self) -> Symbols:
+        return self._part.symbols()
+
+    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+        return self._part.symbols_for(node_self)
+
+    def known_sums(self, row_index: I64, node_self: I64) -> I64:
+        """Return ``row_index`` unchanged, because precomputed sums cover whole rows."""
+        return row_index
+
+    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
+        return totals_of_rows(self, row_index, choice)
+
+    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
+        return totals_of_spans(self, row_index, choice)
+
+    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
+        merged = merge_samples(self, row_index, by_name, choice)
+        # A compacted block stores a stack once per service. Merging combines those duplicates.
+        return merged if by_name else merge_profiles((merged, empty_stack_profile()))
+
+    def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
+        return merge_functions(self, row_index, cells)

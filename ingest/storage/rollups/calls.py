@@ -1,0 +1,155 @@
+"""The roll-up file with hourly totals by service, release and route. Its size does not depend on the number of pods.
+
+Every total is stored twice: by route or task, and for the whole service. A list of all services reads only the latter.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import groupby
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from ingest.profiles.calls import BUCKET_CALLS, CALL_LABELS, FAILURES
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import I64
+from ingest.profiles.stacks.projection import function_names, tree_by_name
+from ingest.storage.block.label_columns import LabelMaps, dictionary_encoded
+from ingest.storage.block.reader import Block
+from ingest.storage.block.schema import list_column
+from ingest.storage.block.symbol_tables import owned
+from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.sample_groups import offsets_of
+from ingest.storage.parts.series_table import group_series
+from ingest.storage.parts.totals import Totals
+from ingest.storage.rollups import schema
+from ingest.storage.rollups.groups import GroupedProfiles, RollupGroup, key_columns
+from ingest.storage.rollups.write_options import rollup_file
+from ingest.time_units import NS_PER_HOUR
+
+#: A row group ends with the first service that takes it past this many totals.
+ROW_GROUP_ENTRIES: Final = 1 << 13
+#: Number of totals to buffer before writing. Each takes about 100 bytes while it is sorted.
+MAX_ENTRIES: Final = 1 << 19
+#: The profiles that are also divided by their leaf frame, which is a histogram bucket or an exception class.
+_BY_LEAF: Final = (f"{BUCKET_CALLS.name}:", f"{FAILURES.name}:")
+#: Footer key for the label names of the block that the file does not have, as JSON.
+_DROPPED: Final = "dropped_labels"
+#: Footer key for the profile type, level of detail, first service and last service of each row group, as JSON.
+_INDEX: Final = "row_groups"
+_OF_EVERY_ROW: Final = (LABEL_SERVICE_NAME, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE)
+
+
+def write_calls(block: Block, retained: Collection[str], path: Path) -> None:
+    """Write the totals of ``block`` to ``path``. Raises BlockDamagedError, or OSError if the disk fails."""
+    retained = {*retained, *CALL_LABELS, *_OF_EVERY_ROW, "release"}
+    profiles = GroupedProfiles(block, retained)
+    symbols, node_map = tree_by_name(block.symbols())
+    leaves = pa.array(["", *function_names(symbols)])
+    index = []
+    with rollup_file(path, block, schema.CALLS, schema.FLAMEGRAPH_DICTIONARIES, ()) as writer:
+        for entries in _entries(profiles, np.where(node_map, symbols.node_location[node_map] + 1, 0).astype(np.int64)):
+            for by_handler in (False, True):
+                for groups, table in _row_groups(profiles.groups, entries, leaves, by_handler):
+                    writer.write_table(table, row_group_size=table.num_rows)
+                    index.append((groups[0].profile_type, by_handler, groups[0].service, groups[-1].service))
+        names = {*block.series.label_names(), *(block.label_sets.label_names() if block.label_sets else ())}
+        writer.add_key_value_metadata({_DROPPED: json.dumps(sorted(names - retained)), _INDEX: json.dumps(index)})
+
+
+def _entries(profiles: GroupedProfiles, leaf_of_node: I64) -> Iterator[I64]:
+    """Yield batches of five columns: group, hour, leaf, total and number of profiles."""
+    has_leaves = np.array([group.profile_type.startswith(_BY_LEAF) for group in profiles.groups])
+    waiting: list[I64] = []
+    for group, time_ns, samples in profiles.read():
+        hour, first_hour = time_ns // NS_PER_HOUR, time_ns.min() // NS_PER_HOUR
+        if has_leaves[group].any():
+            row = np.repeat(np.arange(len(group)), np.diff(samples.offsets))
+            group, hour, total, count = group[row], hour[row], samples.value, np.diff(row, prepend=-1)
+            leaf = leaf_of_node[samples.node] * has_leaves[group]
+        else:
+            total, count = np.diff(offsets_of(samples.value)[samples.offsets]), np.ones_like(group)
+            leaf = np.zeros_like(group)
+        waiting.append(np.array(sum_by((group, hour - first_hour, leaf), total, count)))
+        waiting[-1][1] += first_hour
+        if sum(one.shape[1] for one in waiting) > MAX_ENTRIES:
+            yield np.concatenate(waiting, axis=1)
+            waiting = []
+    if waiting:
+        yield np.concatenate(waiting, axis=1)
+
+
+def _row_groups(
+    every: Sequence[RollupGroup], entries: I64, leaves: Any, by_handler: bool
+) -> Iterator[tuple[list[RollupGroup], Any]]:
+    """Yield tables with one profile type each, sorted by service, and the group of each of their rows."""
+    used, group = distinct(entries[0])
+    own = [every[one] if by_handler else every[one].without(CALL_LABELS) for one in used.tolist()]
+    groups = sorted(set(own), key=lambda one: (one.profile_type, one.service, one.labels))
+    numbers = {one: number for number, one in enumerate(groups)}
+    group, first_hour = np.array([numbers[one] for one in own])[group], entries[1].min()
+    group, hour, leaf, total, count = sum_by((group, entries[1] - first_hour, entries[2]), *entries[3:])
+    offsets = np.searchsorted(group, np.arange(len(groups) + 1))
+    flat = pa.array((hour + first_hour) * NS_PER_HOUR), leaves.take(leaf), pa.array(total), pa.array(count)
+    columns = *key_columns(groups), pa.repeat(by_handler, len(groups)), *(list_column(offsets, one) for one in flat)
+    table = pa.table(list(columns), schema=schema.CALLS)
+    start = end = 0
+    for (profile_type, _), of_service in groupby(groups, lambda one: (one.profile_type, one.service)):
+        end += len(list(of_service))
+        is_last = end == len(groups) or groups[end].profile_type != profile_type
+        if is_last or offsets[end] - offsets[start] >= ROW_GROUP_ENTRIES:
+            yield groups[start:end], table.slice(start, end - start)
+            start = end
+
+
+@dataclass(frozen=True, slots=True)
+class CallsQuery:
+    """Selects totals of one profile type."""
+
+    profile_type: str
+    matchers: Sequence[Matcher]
+    group_by: Sequence[str]
+    by_leaf: bool
+
+
+def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> tuple[Totals, int] | None:
+    """Return the selected totals of a file and their number of profiles, or None if the file lacks that detail.
+
+    ``steps`` has the step of each hour from ``first_hour`` on, or -1 to omit the hour. Raises pyarrow.ArrowException,
+    OSError, LookupError or ValueError if the file is damaged.
+    """
+    if query.by_leaf and not query.profile_type.startswith(_BY_LEAF):
+        return None
+    file = pq.ParquetFile(source, page_checksum_verification=True, read_dictionary=schema.FLAMEGRAPH_DICTIONARIES)
+    footer = file.metadata.metadata or {}
+    names = {*query.group_by, *(matcher.name for matcher in query.matchers)}
+    if not names.isdisjoint(json.loads(footer[_DROPPED.encode()])):
+        return None
+    services = [one.value for one in query.matchers if (one.name, one.op) == (LABEL_SERVICE_NAME, "=")]
+    found, profiles = [], 0
+    for number, (profile_type, by_handler, first, last) in enumerate(json.loads(footer[_INDEX.encode()])):
+        if profile_type != query.profile_type or by_handler == names.isdisjoint(CALL_LABELS):
+            continue
+        if not all(first <= service <= last for service in services):
+            continue
+        table = file.read_row_group(number, ["labels", *schema.CALL_LISTS], use_threads=False)
+        labels = LabelMaps(table["labels"].combine_chunks())
+        selected = labels.select(query.matchers)
+        lists = [table[name].combine_chunks().take(selected) for name in schema.CALL_LISTS]
+        time_ns, total, count = (owned(lists[at].flatten(), np.int64) for at in (0, 2, 3))
+        step = steps[time_ns // NS_PER_HOUR - first_hour]
+        at = np.flatnonzero(step >= 0)
+        rows, row = distinct(np.repeat(selected, np.diff(lists[0].offsets))[at])
+        groups, group = group_series(labels, rows, query.group_by)
+        leaves, leaf = dictionary_encoded(lists[1].flatten()) if query.by_leaf else ([""], np.zeros_like(step))
+        used, leaf = distinct(leaf[at])
+        found.append(Totals(groups, [leaves[one] for one in used.tolist()], group[row], step[at], leaf, total[at]))
+        profiles += int(count[at].sum())
+    return Totals.together(found), profiles

@@ -1,0 +1,118 @@
+"""Records the uploads of one real worker, and rewrites them as uploads of other processes at other times."""
+
+from __future__ import annotations
+
+import gzip
+import os
+import random
+import re
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections import Counter
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import numpy as np
+from isal import igzip
+
+from ingest.api.proto import profile_pb2, push_pb2
+from tests.support.cluster.cluster import free_port
+from tests.support.profiles.pprof_model import number
+
+UPLOAD_SECONDS = 10
+_REQUESTS_PER_SECOND = 10
+_ROUTES = 50
+#: A span or trace id in the string table, after its tag and length.
+_ID = re.compile(rb"\x32(?:\x10[0-9a-f]{16}|\x20[0-9a-f]{32})")
+
+
+def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None:
+    """Save each upload of a gunicorn worker in ``folder``. Requests arrive at random, on routes of Zipf popularity."""
+
+    class Sink(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            (folder / f"{time.time_ns()}.bin").write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response_only(200)
+            self.end_headers()
+
+    folder.mkdir(parents=True)
+    address, rng = f"127.0.0.1:{free_port()}", random.Random(1)
+    with HTTPServer(("127.0.0.1", 0), Sink) as sink:
+        threading.Thread(target=sink.serve_forever, daemon=True).start()
+        command = [phlare, "run", "--url", f"http://127.0.0.1:{sink.server_port}", "--", sys.executable, "-m"]
+        command += ["gunicorn", "--bind", address, "--threads=4", f"--pythonpath={Path(__file__).parent}", "store_app"]
+        environment = os.environ | {"TRACING": str(int(with_tracing)), "PHLARE_AGENT_SQL": "1"}
+        with subprocess.Popen(command, cwd=folder, env=environment) as server:
+            try:
+                with ThreadPoolExecutor(8) as clients:
+                    weights = [1 / (rank + 1) for rank in range(_ROUTES)]
+                    for route in rng.choices(range(_ROUTES), weights, k=seconds * _REQUESTS_PER_SECOND):
+                        clients.submit(_get, f"http://{address}/shelves/{route}/{rng.randrange(200)}/")
+                        time.sleep(rng.expovariate(_REQUESTS_PER_SECOND))
+            finally:
+                server.terminate()
+        sink.shutdown()
+
+
+def _get(url: str) -> None:
+    with urllib.request.urlopen(url, timeout=30) as response:
+        response.read()
+
+
+class Upload:
+    """The profiles that the worker sent in one upload."""
+
+    def __init__(self, body: bytes) -> None:
+        sent = [
+            ({label.name: label.value for label in series.labels}, gzip.decompress(series.samples[0].raw_profile))
+            for series in push_pb2.PushRequest.FromString(body).series
+        ]
+        worker = next(labels["process"] for labels, _ in sent if labels["__name__"] == "calls")
+        self._profiles = []
+        self.cpu_ns: Counter[str] = Counter()  #: by route
+        self.calls = 0
+        ids: dict[bytes, int] = {}
+        for labels, raw in sent:
+            if labels["process"] != worker:
+                continue
+            profile = profile_pb2.Profile.FromString(raw)
+            self._count(labels["__name__"], profile)
+            profile.time_nanos, profile.duration_nanos = 0, UPLOAD_SECONDS * 10**9
+            raw = profile.SerializeToString()
+            digits = [
+                (match.start() + 2 + at, 32 * ids.setdefault(match[0], len(ids)) + at)
+                for match in _ID.finditer(raw)
+                for at in range(len(match[0]) - 2)
+            ]
+            self._profiles.append((labels["__name__"], raw, *np.array(digits, np.int64).reshape(-1, 2).T.copy()))
+        self._id_count = len(ids)
+
+    def _count(self, name: str, profile: profile_pb2.Profile) -> None:
+        texts = profile.string_table
+        for sample in profile.sample:
+            if name == "process_cpu":
+                route = next((texts[one.str] for one in sample.label if texts[one.key] == "route"), "")
+                self.cpu_ns[route] += sample.value[0]
+            self.calls += sample.value[0] * (name == "calls")
+
+    def body(self, labels: Mapping[str, str], time_ns: int) -> bytes:
+        """Return a push request with these labels and this timestamp, and with new span and trace ids."""
+        digits = np.frombuffer(os.urandom(16 * self._id_count).hex().encode(), np.uint8)
+        request = push_pb2.PushRequest()
+        shared = [{"name": name, "value": value} for name, value in sorted(labels.items())]
+        for name, raw, target, source in self._profiles:
+            message = bytearray(raw + number(9, time_ns))
+            np.frombuffer(message, np.uint8)[target] = digits[source]
+            series = request.series.add(labels=[{"name": "__name__", "value": name}, *shared])
+            series.samples.add(raw_profile=igzip.compress(message, 1))
+        return request.SerializeToString()
+
+
+def load(folder: Path) -> list[Upload]:
+    """Return the recorded uploads, without those of the worker's start and exit."""
+    return [Upload(path.read_bytes()) for path in sorted(folder.glob("*.bin"))[2:-2]]
