@@ -66,7 +66,7 @@ REASON_OF_CODE = {AckCode.TOO_OLD: Reason.OUT_OF_ORDER}
 #: The message for each of these errors.
 _MESSAGE_OF_CODE = {
     AckCode.TOO_OLD: (
-        "The profile is older than the tenant's newest profile by more than the out-of-order window. Send it "
+        "The profile is older than the newest stored profile by more than the out-of-order window. Send it "
         "sooner, check the clocks of all senders, or widen the out-of-order window."
     )
 }

@@ -48,7 +48,7 @@ def week(scene: Scene, merged: list[Merged]) -> Scene:
         [made] = merged
         scene.bucket.objects, scene.new_ulid = dict(made.objects), made.new_ulid
         for row in made.rows:
-            copy(row).save(force_insert=True)
+            copy(row).save()
         return scene
     for at in range(0, len(MINUTES), 6):
         scene.upload(profile(minute, version="1.5" if minute % 60 == 10 else "1.6") for minute in MINUTES[at : at + 6])

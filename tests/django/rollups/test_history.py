@@ -141,7 +141,7 @@ def test_the_history_outlives_the_profiles_and_has_its_own_retention(scene: Scen
     scene.retain(days=40)
     assert not BlockRecord.objects.exists()
     assert scene.totals() == {0: 20}
-    assert len(scene.objects("")) == 3
+    assert len(scene.objects("")) == 4
     scene.retain(days=340)
     assert scene.totals() == {}
     assert (scene.objects(""), RollupRecord.objects.count()) == ([], 0)
@@ -174,7 +174,7 @@ def test_a_block_without_its_rollup_is_not_published_and_leftovers_are_deleted(s
     RollupRecord.objects.filter(state="pending").update(state_since_ms=START_MS)  # by the clock of the scene
     scene.retain(days=1)
     assert scene.totals() == {0: 10}
-    assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (3, 1)
+    assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (4, 1)
 
 
 def test_a_label_that_rollups_lack_is_rejected_by_name(scene: Scene) -> None:
