@@ -42,6 +42,7 @@ class StoredBlock:
     is_of_metrics: bool
     has_histograms: bool = False
     has_label_sets: bool = False
+    has_span_file: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +98,7 @@ def _block(meta: Any, folder: str) -> StoredBlock:
         meta["version"] in _OF_METRICS,
         meta["version"] == _WITH_HISTOGRAMS,
         meta["version"] == _WITH_LABEL_SETS,
+        any(file["path"] == "spans.parquet" for file in meta["files"]),
     )
 
 

@@ -148,6 +148,7 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.register("stack_nodes", dataset(place, "stacks", stacks))
     for name in ("locations", "functions", "mappings"):
         connection.register(name, dataset(place, name, whole))
+    connection.register("span_lists", dataset(place, "spans", [part for part in whole if part.block.has_span_file]))
     has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
     profiles = views.LABELLED_PROFILES if labelled else views.PROFILES

@@ -39,6 +39,10 @@ def schemas() -> Mapping[str, Any]:
             ("stack_ids", pa.list_(pa.uint32())), ("values", pa.list_(pa.int64())),
             ("span_ids", pa.list_(pa.uint64())), ("trace_ids", pa.list_(pa.binary(16))),
             ("label_set_ids", pa.list_(pa.uint32())), ("label_set_sizes", pa.list_(pa.uint32())),
+            ("span_list_id", pa.uint32()), ("span_indexes", pa.list_(pa.uint32())),
+        ],
+        "spans": [
+            ("span_list_id", pa.uint32()), ("span_ids", pa.list_(pa.uint64())), ("trace_ids", pa.list_(pa.binary(16))),
         ],
         "series": [
             ("series_index", pa.uint32()), ("fingerprint", pa.uint64()), ("profile_type", pa.string()),

@@ -20,7 +20,13 @@ FROM ({rows}) p JOIN senders s USING (block, series_index)
 #: ``ingest.profiles.labels.sample_labels``.
 LABELLED_PROFILES: Final = """
 CREATE VIEW profiles AS
-WITH sized AS (SELECT *, coalesce(label_set_sizes, [len("values")]) AS sizes FROM ({rows})),
+WITH sized AS (
+    SELECT r.* EXCLUDE (span_ids, trace_ids), coalesce(label_set_sizes, [len("values")]) AS sizes,
+           coalesce(r.span_ids, list_transform(span_indexes, lambda i: coalesce(l.span_ids[i], 0))) AS span_ids,
+           coalesce(r.trace_ids, list_transform(
+               span_indexes, lambda i: coalesce(l.trace_ids[i], unhex(repeat('0', 32))))) AS trace_ids
+    FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
+),
 bounded AS (SELECT *, list_transform(sizes, lambda size, i: list_sum(sizes[:i])::BIGINT) AS ends FROM sized),
 grouped AS (
     SELECT block, series_index, profile_id, time_ns, duration_ns, period,

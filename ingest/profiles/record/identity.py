@@ -9,8 +9,11 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from hashlib import blake2b
+from operator import attrgetter
 
-from ingest.profiles.labels.sample_labels import BETWEEN_SETS, GROUP_ID_MASK, LabelSet
+import xxhash
+
+from ingest.profiles.labels.sample_labels import GROUP_ID_MASK, LabelSet
 from ingest.profiles.stacks.columns import U64, Labels
 
 #: Bytes of a profile id.
@@ -19,6 +22,7 @@ PROFILE_ID_BYTES = 16
 # BLAKE2b personalisation. It separates these digests from other uses and versions the field layout below.
 _PERSON = b"profile-id-v1"
 _TAIL = struct.Struct("<qQQ")
+_FINGERPRINT = attrgetter("fingerprint")
 _LENGTH = struct.Struct("<I")
 
 
@@ -40,12 +44,10 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
 
 def labelled_profile_id(series: blake2b, time_ns: int, label_sets: Sequence[LabelSet], digests: U64) -> bytes:
     """Return the id of a profile with sample labels. ``digests`` (uint64[G, 2]) covers the samples of each group."""
-    encoded = [one.encoded for one in label_sets]
-    order = sorted(range(len(encoded)), key=encoded.__getitem__)
-    digest = series.copy()
-    digest.update(_TAIL.pack(time_ns, len(order), 0) + digests.take(order, axis=0).tobytes())
-    digest.update(BETWEEN_SETS.join(map(encoded.__getitem__, order)))
-    return digest.digest()
+    # Like the digest of a group's samples, this is a sum of hashes, so the order of the groups does not matter.
+    samples = digests.view("V16").ravel().tolist()
+    total = sum(map(xxhash.xxh3_128_intdigest, samples, map(_FINGERPRINT, label_sets)))
+    return profile_id_in(series, time_ns, *divmod(total % 2**128, 2**64))
 
 
 def group_id_texts(profile_id: bytes, label_sets: Sequence[LabelSet]) -> tuple[str, ...]:

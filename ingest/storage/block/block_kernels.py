@@ -1,4 +1,4 @@
-"""The block writer's kernel, which sorts samples into file order."""
+"""The block writer's kernels, which sort samples into file order and number their span ids."""
 
 from __future__ import annotations
 
@@ -76,10 +76,39 @@ def arrange_samples(
     return used
 
 
+@kernel
+def index_spans(offsets: I64, span: U64, trace: U64) -> tuple[U32, I64, U64]:
+    """List the distinct (span id, trace id) pairs of each row. Either column may be empty.
+
+    Returns each sample's position in its row's list, counted from 1, or 0 if it has no ids; the offsets of the lists;
+    and their entries as uint64[n, 3].
+    """
+    index, starts = np.zeros(offsets[-1], np.uint32), np.zeros(len(offsets), np.int64)
+    ids = np.empty((offsets[-1], 3), np.uint64)
+    # A direct-mapped cache, which bounds the work per sample. A collision merely lists a pair twice.
+    recent = np.full(1 << 14, -1, np.int64)
+    used, zero = 0, np.uint64(0)
+    for row in range(len(offsets) - 1):
+        for at in range(offsets[row], offsets[row + 1]):
+            own = span[at] if len(span) > 0 else zero
+            high, low = (trace[at, 0], trace[at, 1]) if len(trace) > 0 else (zero, zero)
+            if own | high | low:
+                slot = (own + high + low) * np.uint64(0x9E3779B97F4A7C15) >> np.uint64(50)
+                found = recent[slot]
+                if found < starts[row] or ids[found, 0] != own or ids[found, 1] != high or ids[found, 2] != low:
+                    ids[used, 0], ids[used, 1], ids[used, 2] = own, high, low
+                    recent[slot] = found = used
+                    used += 1
+                index[at] = found - starts[row] + 1
+        starts[row + 1] = used
+    return index, starts, ids[:used]
+
+
 def warm_up() -> None:
     """Compile every kernel of this file."""
     u32, i64, u64 = np.zeros(1, np.uint32), np.zeros(1, np.int64), np.zeros(1, np.uint64)
     offsets, trace = np.array([0, 1], np.int64), np.zeros((1, 2), np.uint64)
+    index_spans(offsets, u64, trace)
     arrange_samples(
         i64, u32, u32, i64, u64, trace, u32, offsets.copy(), u32.copy(), i64.copy(), u64.copy(), trace.copy()
     )

@@ -9,6 +9,7 @@ import pyarrow as pa
 
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block import schema
+from ingest.storage.block.list_columns import list_column
 from ingest.storage.parts.grouping import sum_by
 from ingest.storage.parts.sample_groups import SampleGroups, offsets_of
 from ingest.storage.parts.series_table import Series
@@ -33,7 +34,7 @@ class LabelSetWriter:
         pairs = np.array(sum_by((np.repeat(series - series[0], groups.counts), ids), np.ones_like(ids)))
         pairs[0] += series[0]
         self._pairs.append(pairs.astype(np.uint32))
-        lists = (schema.list_column(groups.offsets, pa.array(one.astype(np.uint32))) for one in (ids, groups.size))
+        lists = (list_column(groups.offsets, pa.array(one.astype(np.uint32))) for one in (ids, groups.size))
         return [pa.array(groups.counts.astype(np.uint32)), *lists]
 
     def extend_series(self, table: Any) -> Any:
@@ -41,7 +42,7 @@ class LabelSetWriter:
         *keys, counts = np.concatenate(self._pairs, axis=1)
         series, ids, rows = sum_by(keys, counts.astype(np.int64))
         offsets = np.searchsorted(series, np.arange(table.num_rows + 1))
-        lists = (schema.list_column(offsets, pa.array(one.astype(np.uint32))) for one in (ids, rows))
+        lists = (list_column(offsets, pa.array(one.astype(np.uint32))) for one in (ids, rows))
         profiles = pa.array(np.diff(offsets_of(rows)[offsets]))
         for field, column in zip(schema.SERIES_LABEL_SETS, (profiles, *lists), strict=True):
             table = table.append_column(field, column)

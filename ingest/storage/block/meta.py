@@ -46,9 +46,10 @@ FORMATS: Final[dict[str, int]] = {
 }
 #: Schema versions of a block with trace ids. Other blocks still use ``FORMATS``, for older readers.
 TRACES_FORMATS: Final[dict[str, int]] = {**FORMATS, "profiles.parquet": 2}
-#: Schema versions of a block with sample labels, without and with trace ids.
+#: Schema versions of a block with sample labels: without ids, with span ids, and with trace ids.
 LABEL_SETS_FORMATS: Final = {**FORMATS, "profiles.parquet": 3, "series.parquet": 2, "label_sets.parquet": 1}
-LABEL_SETS_TRACES_FORMATS: Final = {**LABEL_SETS_FORMATS, "profiles.parquet": 4}
+LABEL_SETS_SPANS_FORMATS: Final = {**LABEL_SETS_FORMATS, "spans.parquet": 1}
+LABEL_SETS_TRACES_FORMATS: Final = {**LABEL_SETS_FORMATS, "spans.parquet": 2}
 #: Format 2 sorts series by metric, job and labels; format 1 by metric and labels.
 SAMPLES_FORMATS: Final[dict[str, int]] = {"samples.parquet": 2}
 _SAMPLES_FORMATS_1: Final[dict[str, int]] = {"samples.parquet": 1}
@@ -197,7 +198,7 @@ def _check(meta: BlockMeta, block: str) -> None:
     if meta.version == HISTOGRAMS_VERSION:
         known = [HISTOGRAMS_FORMATS]
     elif meta.has_label_sets:
-        known = [LABEL_SETS_TRACES_FORMATS, LABEL_SETS_FORMATS]
+        known = [LABEL_SETS_TRACES_FORMATS, LABEL_SETS_SPANS_FORMATS, LABEL_SETS_FORMATS]
     if meta.formats not in known:
         raise BlockDamagedError(
             block, META_FILE, f"the formats {meta.formats} are not supported; this program reads {known[0]} and earlier"

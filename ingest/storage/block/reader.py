@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -263,12 +264,11 @@ class Block:
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Yield the samples of these rows, as one ``SampleRun`` per row group."""
         cache = None if with_spans or with_traces else self._sample_cache
-        file = None
+        open_file = functools.cache(self._files.open)
         for group, at, picked in self._by_row_group(row_index):
             samples = cache.get(self.part_id, group) if cache else None
             if samples is None:
-                file = file or self._files.open(schema.PROFILES)
-                samples = self._samples(file, group, with_spans, with_traces)
+                samples = self._samples(open_file, group, with_spans, with_traces)
                 if cache:
                     cache.put(self.part_id, group, samples)
             offset = samples.offsets[picked]
@@ -281,14 +281,14 @@ class Block:
         The file is not memory-mapped, because the pages read from many large blocks would count towards the process's
         RSS.
         """
-        return RowGroups(self.meta, self._files.open(schema.PROFILES, memory_map=False))
+        return RowGroups(self.meta, functools.partial(self._files.open, memory_map=False))
 
     def content(self) -> PartContent:
         """Load the whole block, with rows in (series, time, id) order."""
         every = range(len(self._row_bounds().starts) - 1)
         columns, symbols = self._row_columns(every), self.symbols()
         file = self._files.open(schema.PROFILES)
-        groups = [self._samples(file, group, True, True) for group in every]
+        groups = [self._samples(self._files.open, group, True, True) for group in every]
         with self._files.reading(schema.PROFILES):
             rest = file.read(columns=["duration_ns", "period"])
             duration_ns, period = column(rest, "duration_ns", np.int64), column(rest, "period", np.int64)
@@ -381,8 +381,10 @@ class Block:
                     self._rows[group] = read_rows(file, group, self.meta.stats.series, self.has_label_sets)
                 return joined([self._rows[group] for group in groups])
 
-    def _samples(self, file: Any, group: int, with_spans: bool, with_traces: bool) -> RowGroupSamples:
-        return read_samples(self.meta, file, group, self._row_columns([group]).total, with_spans, with_traces)
+    def _samples(
+        self, open_file: Callable[[str], Any], group: int, with_spans: bool, with_traces: bool
+    ) -> RowGroupSamples:
+        return read_samples(self.meta, open_file, group, self._row_columns([group]).total, with_spans, with_traces)
 
 
 def read_meta(directory: Path) -> BlockMeta:

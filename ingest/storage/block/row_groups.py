@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 import numpy as np
-import pyarrow as pa
 
 from ingest.profiles.stacks.columns import I64, U32, U64, no_traces
 from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
+from ingest.storage.block.list_columns import flat_lists
 from ingest.storage.block.meta import BlockMeta
-from ingest.storage.block.symbol_tables import column, whole
+from ingest.storage.block.spans import read_spans
+from ingest.storage.block.symbol_tables import column
 from ingest.storage.parts.sample_groups import SampleGroups, offsets_of
 from ingest.storage.parts.sample_kernels import row_totals
 
@@ -57,9 +60,11 @@ class GroupExtent:
 class RowGroups:
     """Reads a block's rows and samples by row group. Only the footer is cached. Methods raise BlockDamagedError."""
 
-    def __init__(self, meta: BlockMeta, file: Any) -> None:
+    def __init__(self, meta: BlockMeta, open_file: Callable[[str], Any]) -> None:
+        """``open_file`` opens one of the block's Parquet files by name."""
         self._meta = meta
-        self._file = file
+        self._open_file = cache(open_file)
+        self._file = file = self._open_file(schema.PROFILES)
         self.row_count = meta.stats.rows
         with reading(meta.ulid, schema.PROFILES):
             self.extents = [_extent(file.metadata.row_group(group)) for group in range(file.metadata.num_row_groups)]
@@ -67,19 +72,19 @@ class RowGroups:
     @property
     def has_spans(self) -> bool:
         """Return whether samples have span ids."""
-        return "span_ids" in self._file.schema_arrow.names
+        return "span_ids" in self._file.schema_arrow.names or schema.SPANS in self._meta.formats
 
     def times(self, group: int) -> I64:
         """Return the times of the rows of a group."""
         with reading(self._meta.ulid, schema.PROFILES):
-            times: I64 = column(self._file.read_row_group(group, columns=["time_ns"]), "time_ns", np.int64)
+            times: I64 = column(self._file.read_row_group(group, ["time_ns"], use_threads=False), "time_ns", np.int64)
             return times
 
     def rows(self, group: int) -> GroupRows:
         """Return the rows of a group."""
         names = ["series_index", "time_ns", "profile_id", "duration_ns", "period", "total_value"]
         with reading(self._meta.ulid, schema.PROFILES):
-            table = self._file.read_row_group(group, columns=names)
+            table = self._file.read_row_group(group, names, use_threads=False)
             ids = id_halves(table["profile_id"])
             series = column(table, "series_index", np.int64)
             if len(series) and int(series.max()) >= self._meta.stats.series:
@@ -94,8 +99,10 @@ class RowGroups:
     def samples(self, group: int, with_spans: bool = True, with_traces: bool = True) -> RowGroupSamples:
         """Return the samples of a row group, after checking that each row's samples add up to its stored total."""
         with reading(self._meta.ulid, schema.PROFILES):
-            totals = column(self._file.read_row_group(group, columns=["total_value"]), "total_value", np.int64)
-        return read_samples(self._meta, self._file, group, totals, with_spans, with_traces)
+            totals = column(
+                self._file.read_row_group(group, ["total_value"], use_threads=False), "total_value", np.int64
+            )
+        return read_samples(self._meta, self._open_file, group, totals, with_spans, with_traces)
 
     def sample_groups(self, group: int, samples: RowGroupSamples) -> SampleGroups:
         """Return the sample groups of a row group, after checking that they add up to its ``samples``."""
@@ -127,16 +134,17 @@ def check_label_sets(meta: BlockMeta, ids: U32) -> None:
 
 
 def read_samples(
-    meta: BlockMeta, file: Any, group: int, totals: I64, with_spans: bool, with_traces: bool
+    meta: BlockMeta, open_file: Callable[[str], Any], group: int, totals: I64, with_spans: bool, with_traces: bool
 ) -> RowGroupSamples:
     """Read the samples of one row group. Validates the node numbers, and each row's sum against its total."""
+    file, with_traces = open_file(schema.PROFILES), with_traces and meta.has_traces
     with reading(meta.ulid, schema.PROFILES):
         names = ["stack_ids", "values"]
-        if with_spans and "span_ids" in file.schema_arrow.names:
-            names.append("span_ids")
-        if with_traces and meta.has_traces:
-            names.append("trace_ids")
-        table = file.read_row_group(group, columns=[f"{name}.list.element" for name in names])
+        if meta.has_label_sets:
+            names += ["span_indexes"] * (schema.SPANS in meta.formats and (with_spans or with_traces))
+        else:
+            names += ["span_ids"] * (with_spans and "span_ids" in file.schema_arrow.names) + ["trace_ids"] * with_traces
+        table = file.read_row_group(group, columns=[f"{name}.list.element" for name in names], use_threads=False)
         flat = {name: flat_lists(table[name]) for name in names}
         offsets, node = flat["stack_ids"]
         value = flat["values"][1]
@@ -150,7 +158,13 @@ def read_samples(
         if not np.array_equal(sums, totals):
             raise ValueError(f"row group {group}: values do not sum to total_value")
         span = flat["span_ids"][1] if "span_ids" in flat else np.zeros(0, np.uint64)
-        return RowGroupSamples(offsets, node, value, span, flat["trace_ids"][1] if "trace_ids" in flat else no_traces())
+        trace = flat["trace_ids"][1] if "trace_ids" in flat else no_traces()
+        if "span_indexes" not in flat:
+            return RowGroupSamples(offsets, node, value, span, trace)
+        lists = column(file.read_row_group(group, ["span_list_id"], use_threads=False), "span_list_id", np.int64)
+    with reading(meta.ulid, schema.SPANS):
+        spans, traces = read_spans(open_file(schema.SPANS), lists, offsets, flat["span_indexes"][1])
+    return RowGroupSamples(offsets, node, value, spans if with_spans else span, traces if with_traces else trace)
 
 
 def id_halves(ids: Any) -> U64:
@@ -168,17 +182,3 @@ def _extent(group: Any) -> GroupExtent:
         series.min, series.max, time_ns.min, time_ns.max, group.num_rows, columns[schema.STACK_IDS].num_values,
         sum(one.total_compressed_size for one in columns.values()),
     )  # fmt: skip
-
-
-def flat_lists(lists: Any) -> tuple[I64, Any]:
-    """Return the offsets and values of a list column as numpy arrays for kernels, avoiding a copy where possible."""
-    rows = whole(lists)
-    offsets = np.array(rows.offsets, np.int64)
-    flat = rows.flatten()
-    if rows.null_count or flat.null_count:
-        raise ValueError("a required column contains a null")
-    if pa.types.is_fixed_size_binary(flat.type):
-        halves = np.frombuffer(flat.buffers()[1], ">u8")[2 * flat.offset :][: 2 * len(flat)]
-        return offsets - offsets[0], halves.astype(np.uint64).reshape(-1, 2)
-    values = np.frombuffer(flat.buffers()[1] or b"", flat.type.to_pandas_dtype())[flat.offset :][: len(flat)]
-    return offsets - offsets[0], np.require(values, requirements=["C", "W"])

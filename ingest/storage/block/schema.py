@@ -10,11 +10,10 @@ from typing import Any, Final
 
 import pyarrow as pa
 
-from ingest.profiles.stacks.columns import I64
-
 PROFILES: Final = "profiles.parquet"
 SERIES: Final = "series.parquet"
 LABEL_SETS: Final = "label_sets.parquet"
+SPANS: Final = "spans.parquet"
 STACKS: Final = "stacks.parquet"
 LOCATIONS: Final = "locations.parquet"
 FUNCTIONS: Final = "functions.parquet"
@@ -34,11 +33,6 @@ def _list(name: str, of: Any) -> Any:
     return _field(name, pa.list_(_field("element", of)))
 
 
-def list_column(offsets: I64, flat: Any) -> Any:
-    """Return an Arrow column of lists, given the offsets of the lists in the array ``flat``."""
-    return pa.ListArray.from_arrays(pa.array(offsets, pa.int32()), flat, type=pa.list_(_field("element", flat.type)))
-
-
 def profiles_schema(with_spans: bool, with_traces: bool, with_label_sets: bool = False) -> Any:
     """One row per profile and sample type, ordered by series_index, time_ns and profile_id."""
     fields = [
@@ -51,14 +45,19 @@ def profiles_schema(with_spans: bool, with_traces: bool, with_label_sets: bool =
         _list("stack_ids", pa.uint32()),
         _list("values", pa.int64()),
     ]
-    if with_spans:
-        fields.append(_list("span_ids", pa.uint64()))
-    if with_traces:
-        fields.append(_list("trace_ids", pa.binary(16)))
     if with_label_sets:
         fields.append(_field("label_set_count", pa.uint32()))
         fields += [_list(name, pa.uint32()) for name in ("label_set_ids", "label_set_sizes")]
+        if with_spans or with_traces:
+            fields += [SPANS_SCHEMA.field("span_list_id"), _list("span_indexes", pa.uint32())]
+    else:
+        fields += [SPANS_SCHEMA.field("span_ids")] * with_spans + [SPANS_SCHEMA.field("trace_ids")] * with_traces
     return pa.schema(fields)
+
+
+SPANS_SCHEMA: Final = pa.schema(
+    [_field("span_list_id", pa.uint32()), _list("span_ids", pa.uint64()), _list("trace_ids", pa.binary(16))]
+)
 
 
 SERIES_SCHEMA: Final = pa.schema(
@@ -136,10 +135,12 @@ ENCODINGS: Final[dict[str, dict[str, str]]] = {
         "profile_id": "PLAIN",
         "time_ns": _DELTA,
         "total_value": _DELTA,
+        "span_list_id": _DELTA,
         # Profiles often repeat byte for byte. Bit-packed deltas would hide that from zstd.
         STACK_IDS: "PLAIN",
     },
     SERIES: {"series_index": _DELTA, "fingerprint": "PLAIN", "digest_hi": "PLAIN", "digest_lo": "PLAIN"},
+    SPANS: {"span_list_id": _DELTA},
     LABEL_SETS: {"label_set_id": _DELTA, "fingerprint": "PLAIN"},
     STACKS: {"stack_id": _DELTA, "parent_id": _DELTA, "location_id": _DELTA},
     LOCATIONS: {
@@ -155,6 +156,7 @@ ENCODINGS: Final[dict[str, dict[str, str]]] = {
 DICTIONARIES: Final[dict[str, list[str]]] = {
     PROFILES: ["duration_ns", "period", "values.list.element", "span_ids.list.element", "trace_ids.list.element"],
     SERIES: ["profile_type", "service_name", "labels.key_value.key", "labels.key_value.value"],
+    SPANS: [],
     LABEL_SETS: ["labels.key_value.key", "labels.key_value.value"],
     STACKS: [TOTALS_SERIES],
     LOCATIONS: ["mapping_id"],

@@ -13,7 +13,8 @@ from ingest.profiles.stacks.columns import I64
 from ingest.storage.block import schema
 from ingest.storage.block.files import BlockFiles
 from ingest.storage.block.label_columns import StoredLabels, dictionary_encoded
-from ingest.storage.block.row_groups import check_label_sets, flat_lists
+from ingest.storage.block.list_columns import flat_lists
+from ingest.storage.block.row_groups import check_label_sets
 from ingest.storage.block.symbol_tables import column
 from ingest.storage.parts.part import SeriesDigest
 from ingest.storage.parts.sample_groups import offsets_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cache
 from itertools import pairwise
@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, label_value
-from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
+from ingest.profiles.stacks.columns import I64, U32, Labels, Symbols
 from ingest.profiles.stacks.projection import subset
 from ingest.profiles.stacks.projection_kernels import NONE
 from ingest.storage.block import schema
@@ -24,9 +24,11 @@ from ingest.storage.block.block_kernels import arrange_samples
 from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.label_columns import ROW_GROUP_LABELS
 from ingest.storage.block.label_set_writer import LabelSetWriter
+from ingest.storage.block.list_columns import binary16, list_column
 from ingest.storage.block.meta import (
     FORMATS,
     LABEL_SETS_FORMATS,
+    LABEL_SETS_SPANS_FORMATS,
     LABEL_SETS_TRACES_FORMATS,
     LABEL_SETS_VERSION,
     META_FILE,
@@ -38,6 +40,7 @@ from ingest.storage.block.meta import (
     BlockMeta,
     BlockStats,
 )
+from ingest.storage.block.spans import SpanWriter
 from ingest.storage.block.stack_totals import TotalsWriter
 from ingest.storage.block.symbol_groups import MOST_ROWS, symbol_cuts
 from ingest.storage.block.symbol_tables import symbol_tables
@@ -121,11 +124,9 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
     label_sets = None if content.label_sets is None else LabelSetWriter(content.label_sets)
     totals = TotalsWriter(_kinds(content, series_order)[:-1], symbols.node_count) if by_service else None
     profiles = _ProfilesWriter(content, row_series, node_map, totals, label_sets)
-    samples = profiles.write(directory / schema.PROFILES, _row_groups(content.sample_counts, row_order, cuts))
+    samples = profiles.write(directory, _row_groups(content.sample_counts, row_order, cuts))
     tables = {schema.SERIES: _series_table(content, series_order, row_series), **symbol_tables(symbols)}
-    formats = TRACES_FORMATS if content.has_traces() else FORMATS
     if label_sets is not None:
-        formats = LABEL_SETS_TRACES_FORMATS if content.has_traces() else LABEL_SETS_FORMATS
         tables |= {
             schema.SERIES: label_sets.extend_series(tables[schema.SERIES]),
             schema.LABEL_SETS: label_sets.table(),
@@ -139,6 +140,7 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
             for start, end in pairwise([0, *symbol_groups.get(path, ()), table.num_rows]):
                 writer.write_table(table.slice(start, end - start), row_group_size=most_rows)
     rows = {path: table.num_rows for path, table in tables.items()} | {schema.PROFILES: len(row_order)}
+    rows[schema.SPANS] = profiles.spans.rows if profiles.spans else 0
     has_rows = len(row_order) > 0
     return BlockMeta(
         version=_version(identity) if label_sets is None else LABEL_SETS_VERSION,
@@ -151,8 +153,8 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
         level=identity.level,
         sources=identity.sources or (identity.ulid,),
         stats=BlockStats(len(series_order), len(row_order), _distinct_ids(content), samples),
-        files=tuple(file_entry(directory, path, rows[path]) for path in formats),
-        formats=formats,
+        files=tuple(file_entry(directory, path, rows[path]) for path in profiles.formats),
+        formats=profiles.formats,
         out_of_order=identity.out_of_order,
         retention_rule=identity.retention_rule,
     )
@@ -231,7 +233,7 @@ def _row_groups(counts: I64, row_order: I64, cuts: list[int]) -> Iterator[I64]:
 
 
 class _ProfilesWriter:
-    """Writes ``profiles.parquet``, and passes the rows on to the writers of totals and label sets."""
+    """Writes ``profiles.parquet``, and passes the rows on to the writers of totals, label sets and spans."""
 
     def __init__(
         self, content: Content, row_series: I64, node_map: U32, totals: TotalsWriter | None, sets: LabelSetWriter | None
@@ -239,12 +241,26 @@ class _ProfilesWriter:
         self._content, self._row_series, self._node_map = content, row_series, node_map
         self._totals, self._label_sets = totals, sets
         self._with_spans, self._with_traces = content.has_spans(), content.has_traces()
+        self.spans: SpanWriter | None = None
 
-    def write(self, path: Path, row_groups: Iterator[I64]) -> int:
+    @property
+    def formats(self) -> dict[str, int]:
+        """The files of the block, and their schema versions."""
+        if self._label_sets is None:
+            return TRACES_FORMATS if self._with_traces else FORMATS
+        if self._with_traces:
+            return LABEL_SETS_TRACES_FORMATS
+        return LABEL_SETS_SPANS_FORMATS if self._with_spans else LABEL_SETS_FORMATS
+
+    def write(self, directory: Path, row_groups: Iterator[I64]) -> int:
         """Write the file and return the number of samples in it."""
         table_schema = schema.profiles_schema(self._with_spans, self._with_traces, self._label_sets is not None)
         count = 0
-        with _parquet_writer(path, table_schema) as writer:
+        with ExitStack() as files:
+            writer = files.enter_context(_parquet_writer(directory / schema.PROFILES, table_schema))
+            if schema.SPANS in self.formats:
+                spans = files.enter_context(_parquet_writer(directory / schema.SPANS, schema.SPANS_SCHEMA))
+                self.spans = SpanWriter(spans)
             for rows in row_groups:
                 samples = self._arranged(self._content.picked(rows))
                 if self._totals is not None:
@@ -279,24 +295,20 @@ class _ProfilesWriter:
         content = self._content
         columns = [
             pa.array(self._row_series[rows].astype(np.uint32)),
-            _binary16(np.stack((content.id_hi[rows], content.id_lo[rows]), axis=1)),
+            binary16(np.stack((content.id_hi[rows], content.id_lo[rows]), axis=1)),
             *(pa.array(one[rows]) for one in (content.time_ns, content.duration_ns, content.period, content.total)),
-            schema.list_column(samples.offsets, pa.array(samples.node)),
-            schema.list_column(samples.offsets, pa.array(samples.value)),
+            list_column(samples.offsets, pa.array(samples.node)),
+            list_column(samples.offsets, pa.array(samples.value)),
         ]
-        if self._with_spans:
-            columns.append(schema.list_column(samples.offsets, pa.array(samples.span)))
-        if self._with_traces:
-            columns.append(schema.list_column(samples.offsets, _binary16(samples.trace)))
         if self._label_sets is not None and samples.groups is not None:
             columns += self._label_sets.add(self._row_series[rows], samples.groups)
+        if self.spans is not None:
+            return columns + self.spans.add(samples)
+        if self._with_spans:
+            columns.append(list_column(samples.offsets, pa.array(samples.span)))
+        if self._with_traces:
+            columns.append(list_column(samples.offsets, binary16(samples.trace)))
         return columns
-
-
-def _binary16(halves: U64) -> Any:
-    """Build a column of 16-byte ids from a uint64[n, 2] array of their high and low halves."""
-    content = pa.py_buffer(halves.astype(">u8").tobytes())
-    return pa.FixedSizeBinaryArray.from_buffers(pa.binary(16), len(halves), [None, content])
 
 
 def _series_table(content: Content, order: I64, row_series: I64) -> Any:
@@ -345,7 +357,7 @@ def _writer_options(file: str, table_schema: Any) -> dict[str, Any]:
     names = set(_leaves(table_schema))
     return {
         "compression": "zstd",
-        "compression_level": schema.COMPRESSION_LEVEL,
+        "compression_level": 1 if file == schema.SPANS else schema.COMPRESSION_LEVEL,
         "use_dictionary": [column for column in schema.DICTIONARIES[file] if column in names],
         "column_encoding": {column: kind for column, kind in schema.ENCODINGS[file].items() if column in names},
         "data_page_version": "1.0",

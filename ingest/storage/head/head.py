@@ -53,7 +53,7 @@ class Head:
         self._symbols: SymbolStore | None = None  # created on the first push, and sized for it
         self._index = SeriesIndex()
         self._label_sets: SeriesIndex | None = None  # created by the first push with sample labels
-        self._label_set_ids: dict[bytes, int] = {}
+        self._label_set_ids: dict[int, int] = {}  # by fingerprint
         self._columns = HeadColumns()
         self._identities: set[bytes] = set()
         self._series_of_kind: dict[Kind, I64] = {}
@@ -189,11 +189,14 @@ class Head:
             self._label_sets = SeriesIndex()
             self._label_sets.add((), 0)
         known = self._label_set_ids
-        for one in label_sets:
-            if one.encoded not in known:
-                known[one.encoded] = self._label_sets.add(one.labels, one.fingerprint)
-                self._kinds_bytes += sys.getsizeof(one.encoded) + 100
-        return np.array([known[one.encoded] for one in label_sets], np.uint32)
+        try:
+            return np.array([known[one.fingerprint] for one in label_sets], np.uint32)
+        except KeyError:
+            for one in label_sets:
+                if one.fingerprint not in known:
+                    known[one.fingerprint] = self._label_sets.add(one.labels, one.fingerprint)
+                    self._kinds_bytes += 140
+            return self._ids_of(label_sets)
 
     def _extend_range(self, times_ns: Sequence[int]) -> None:
         first, last = min(times_ns), max(times_ns)

@@ -95,7 +95,7 @@ def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:
     with reading(ulid, schema.SERIES):
         fingerprints = parquet(schema.SERIES).read(["fingerprint"])["fingerprint"].to_numpy().astype(np.uint64)
     with reading(ulid, schema.PROFILES):
-        return RowGroups(meta, parquet(schema.PROFILES)), fingerprints
+        return RowGroups(meta, parquet), fingerprints
 
 
 def _keys(groups: RowGroups, fingerprints: U64, first_ns: int, last_ns: int) -> Iterator[RowKeys]:

@@ -22,8 +22,8 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.profiles.stacks.projection import function_names, tree_by_name
 from ingest.storage.block.label_columns import LabelMaps, dictionary_encoded
+from ingest.storage.block.list_columns import list_column
 from ingest.storage.block.reader import Block
-from ingest.storage.block.schema import list_column
 from ingest.storage.block.symbol_tables import owned
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.sample_groups import offsets_of
