@@ -93,7 +93,7 @@ def test_rules_in_an_unknown_encoding_are_rejected_with_line_and_byte(site: Site
     assert not RuleGroup.objects.exists()
 
 
-def test_a_worker_evaluates_a_group_and_prometheus_api_shows_it(site: Site) -> None:
+def test_a_worker_evaluates_a_group_and_prometheus_api_shows_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
     evaluate()
     path = "/prometheus/api/v1"
@@ -107,6 +107,8 @@ def test_a_worker_evaluates_a_group_and_prometheus_api_shows_it(site: Site) -> N
     assert site.call(Persona.MEMBER, "GET", f"{path}/rules?type=record").json()["data"] == {"groups": []}
     assert site.call(Persona.MEMBER, "GET", f"{path}/rules?type=other").status_code == 400
     site.call(Persona.ADMIN, "DELETE", f"/{RULES}/shop")
+    # The group is removed at its next evaluation time, when its ALERTS series end.
+    monkeypatch.setattr(rule_records, "database_now_ns", lambda: time.time_ns() + 61 * 10**9)
     evaluate()
     assert not RuleGroup.objects.exists()
 
