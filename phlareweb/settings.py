@@ -72,6 +72,7 @@ agent_config(env, "phlareweb")
 env.env_text("PHLARE_URL", unit="URL")
 env.env_text("PHLARE_TOKEN", unit="secret")
 env.env_text("PHLARE_TENANT")
+env.env_choice("PHLARE_COMPARE_METHOD", "auto", ("auto", "shares"))
 
 # ---------------------------------------------------------------------------------------------------------- the ring
 
