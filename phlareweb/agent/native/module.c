@@ -12,8 +12,6 @@
 #include "stalls.h"
 #include "tasks.h"
 
-#include <pthread.h>
-
 #define FUNCTION(name) static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)), \
                                                   PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
 

@@ -11,8 +11,6 @@
 #include "stalls.h"
 #include "wall.h"
 
-#include <pthread.h>
-
 /* Wall time is sampled less often where it would use more than this share of a core, in a busy or an idle process. */
 #define BUSY_CPU_SHARE 0.0015
 #define IDLE_CPU_SHARE 0.006

@@ -9,8 +9,6 @@
 #include "stalls.h"
 #include "threads.h"
 
-#include <pthread.h>
-
 /* One cycle samples about this many tasks at most, and these represent the others. */
 #define MAX_TASKS 50
 #define MAX_CPU_SHARE 0.002

@@ -5,7 +5,6 @@
 #include "log.h"
 
 #include <dirent.h>
-#include <pthread.h>
 
 struct thread *threads;
 int thread_slots;

@@ -1,8 +1,6 @@
 /* A timer on each thread's CPU clock, and the signal that the timers raise. */
 #include "timers.h"
 
-#include <pthread.h>
-
 #ifndef sigev_notify_thread_id
 #define sigev_notify_thread_id _sigev_un._tid
 #endif
