@@ -73,7 +73,7 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
 
 def test_each_web_version_serves_the_static_files_of_the_other_version(deployment: Deployment) -> None:
     pages = ["/", "/explore", "/alerts", "/diff", "/upload", "/ring", "/inbox", "/start", "/status"]
-    pages += ["/libraries", "/graph", "/report", "/limits", "/api/docs", "/accounts/login/"]
+    pages += ["/libraries", "/graph", "/report", "/limits", "/tokens", "/api/docs", "/accounts/login/"]
     assert len(pages) == len(NAVIGATION)
     named: dict[str, set[str]] = {web: set() for web in WEBS}
     for web in WEBS:
