@@ -66,7 +66,8 @@ def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path
     options = ["--wheel", "--outdir", str(folder), f"--config-setting=--build-option=--plat-name={platform}"]
     log = run_tool("build", *options, source, CC=compiler, LDSHARED=f"{compiler} -shared -s", CFLAGS=flags)
     if not any(source.glob("build/**/*.abi3.so")):  # setup.py goes on without the extension
-        sys.exit(f"{log}\nThe extension does not compile for {platform}.")
+        compilation = log.partition("running build_ext")[2].partition("installing to")[0]
+        sys.exit(f"{compilation}\nThe extension does not compile for {platform}.")
     [wheel] = folder.glob("*.whl")
     if platform.startswith("musllinux"):
         rename_musl(wheel, TARGETS[platform].partition("-")[0])

@@ -19,6 +19,7 @@ from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.cpu_ledger import Account, CpuLedger, Evidence
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
 from phlareweb.agent.fallback.tasks import TaskSampler
+from phlareweb.agent.fallback.wait_channel import is_sleeping
 from phlareweb.agent.labels import without_numbers
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.stacks import stack_of
@@ -97,6 +98,8 @@ class ThreadSampler:
                 self._end_visit(thread)
                 thread.visited, has_worked = position.stack[0], True
                 thread.evidence = Evidence.WORKING if is_sure or native_id in on_core else _evidence(delay_ns, used_ns)
+                if not is_sure and thread.evidence is not Evidence.BLOCKED and is_sleeping(native_id):
+                    thread.evidence = Evidence.BLOCKED
                 self._cpu.add_sample(account, labels, position.stack, max(used_ns, self._period_ns), is_sure)
         return has_worked
 

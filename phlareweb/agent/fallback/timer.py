@@ -96,4 +96,4 @@ class MainThreadTimer:
             return previous
 
         for module in filter(None, (_signal, sys.modules.get("signal"))):
-            module.set_wakeup_fd = set_wakeup_fd  # type: ignore[union-attr]
+            module.set_wakeup_fd = set_wakeup_fd
