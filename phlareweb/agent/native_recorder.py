@@ -30,6 +30,8 @@ from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.tasks import TaskNames, follow_rename
 
 _MAX_STATEMENTS = 10_000
+#: Suspended tasks are sampled once in this many wall-clock periods, because that needs the GIL.
+_TASK_PERIODS = 3
 
 
 class _CallLabelIds(DefinitionIds):
@@ -132,7 +134,7 @@ class NativeRecorder(Recorder):
             _native.hook_task_names(task_type, follow_rename)
         tasks = getattr(module.get("_scheduled_tasks", module.get("_all_tasks")), "data", None)
         greenlets = vars(self._tasks.greenlets)["data"]
-        _native.watch_tasks(2 * self._wall_period_ns, task_type, tasks, greenlets)
+        _native.watch_tasks(_TASK_PERIODS * self._wall_period_ns, task_type, tasks, greenlets)
 
     def _attach(self) -> None:
         """Begin a new log, and pass it to the uploader. Raises OSError."""

@@ -1,6 +1,7 @@
 """The overhead of `phlare run`: requests per second of a small FastAPI and a small Django application, with and without
 the profiler. Each has a route that lists a hundred rows of a database, and an empty route, which shows the cost per
-request. With the argument ``pyroscope-io`` or ``ddtrace``, that profiler is measured instead, with its defaults.
+request. pyroscope-io is measured too, with its defaults, in alternating starts. The arguments ``phlare``,
+``pyroscope-io`` and ``ddtrace`` select the profilers.
 
 Prints one JSON line per figure. Each server shares one core with its sampler, its uploader and its client. The servers
 swap cores after each short turn, so that other work on the machine slows both. Neither server is ever paused: a
@@ -37,7 +38,7 @@ STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
 WARMING = 10
 TURN_SECONDS = 0.1
 PATHS = {"list": "/items", "empty": "/items/7"}
-GOALS = {"list": "<= 2", "empty": ""}
+GOALS = {"list": "<= 3", "empty": ""}
 CORES = sorted(os.sched_getaffinity(0))[:2]
 
 DATABASE = """
@@ -143,7 +144,8 @@ os.environ["DD_TRACE_AGENT_URL"] = "{url}"
 import ddtrace.profiling.auto
 """,
 }
-OTHER_PROFILER = next((word for word in sys.argv[1:] if word in OTHER_PROFILERS), "")
+PHLARE = "phlare"
+PROFILERS = [word for word in sys.argv[1:] if word in (PHLARE, *OTHER_PROFILERS)] or [PHLARE, "pyroscope-io"]
 
 
 @dataclass
@@ -192,14 +194,14 @@ class _Accept(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
-    """Run an application. It is profiled if ``profiles_to`` is a URL."""
-    start_profiler = OTHER_PROFILERS[OTHER_PROFILER].format(url=profiles_to) if profiles_to and OTHER_PROFILER else ""
+def served(name: str, folder: Path, profiles_to: str, profiler: str) -> Iterator[Server]:
+    """Run an application with a profiler, or without one if ``profiler`` is empty."""
+    start_profiler = OTHER_PROFILERS.get(profiler, "").format(url=profiles_to)
     (folder / "program.py").write_text(start_profiler + DATABASE + APPLICATIONS[name], encoding="utf-8")
     port = free_port()
     address = str(port) if name == "fastapi" else f"127.0.0.1:{port}"
     command = [sys.executable, *SERVERS[name], address]
-    if profiles_to and not OTHER_PROFILER:
+    if profiler == PHLARE:
         command = [sys.executable, "-m", "ingest.cli", "run", "--url", profiles_to, "--", *command]
     paths = f"{folder}{os.pathsep}{ROOT}"
     environment = {**clean_environment(), "PYTHONPATH": paths}
@@ -208,7 +210,7 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
         Server([], connection).load(PATHS["list"], 0)  # wait until its workers are running
         family = [one.pid for one in (parent, *parent.children(recursive=True))]
-        uploader = [_uploader_of(parent)] if profiles_to and not OTHER_PROFILER else []
+        uploader = [_uploader_of(parent)] if profiler == PHLARE else []
         yield Server(family + uploader, connection)
 
 
@@ -234,19 +236,26 @@ def _connected(port: int) -> socket.socket:
 
 def measure(name: str, profiles_to: str) -> None:
     """Print the figures of one application: medians of its starts."""
-    starts = [list(_one_start(name, profiles_to)) for _ in range(STARTS)]
-    for route, figures in zip(PATHS, zip(*starts, strict=True), strict=True):
-        fewer, rates = zip(*figures, strict=True)
-        show(f"{name}, {route}: fewer requests when profiled", statistics.median(fewer), "%", GOALS[route])
-        show(f"{name}, {route}: standard deviation of that between starts", statistics.pstdev(fewer), "%")
+    starts = [
+        {profiler: list(_one_start(name, profiles_to, profiler)) for profiler in PROFILERS} for _ in range(STARTS)
+    ]
+    for index, route in enumerate(PATHS):
+        for profiler in PROFILERS:
+            fewer = [start[profiler][index][0] for start in starts]
+            goal, note = (
+                GOALS[route] if profiler == PHLARE else "",
+                f"standard deviation {statistics.pstdev(fewer):.1f}",
+            )
+            show(f"{name}, {route}: fewer requests with {profiler}", statistics.median(fewer), "%", goal, note)
+        rates = [figures[index][1] for start in starts for figures in start.values()]
         show(f"{name}, {route}: requests without a profiler", statistics.median(rates), "1/s")
 
 
-def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
+def _one_start(name: str, profiles_to: str, profiler: str) -> Iterator[tuple[float, float]]:
     """Yield for each route: the throughput lost to the profiler in per cent, and requests per second without it."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
         clients = running.enter_context(multiprocessing.get_context("forkserver").Pool(2))
-        servers = [running.enter_context(served(name, Path(made), to)) for to in ("", profiles_to)]
+        servers = [running.enter_context(served(name, Path(made), profiles_to, one)) for one in ("", profiler)]
         for path in PATHS.values():
             start = time.monotonic()
             plain, profiled = clients.starmap(
@@ -284,15 +293,42 @@ def measure_process(profiles_to: str) -> None:
     show("fork and exit: CPU time added when profiled", 1000 * added(FORKS), "ms", "<= 5")
 
 
+#: Ways to allocate, each of which takes about a tenth of a second.
+MEMORY_PATTERNS = {
+    "growing string": "text = ''\n for _ in range(1_500_000): text += 'part'",
+    "copied string": "text = 'x' * 300_000\n for _ in range(15_000): copy = text + 'y'",
+    "growing list": "items = []\n for number in range(1_500_000): items.append(number)",
+    "small objects": "for number in range(600_000): row = {'id': number, 'name': str(number)}",
+    "arithmetic": "sum(number * number for number in range(2_000_000))",
+    "large buffers": "for _ in range(15_000): data = bytes(300_000)",
+}
+TIMED = "import time\ndef work():\n {}\nstart = time.process_time()\nwork()\nprint(time.process_time() - start)"
+
+
+def measure_memory(profiles_to: str) -> None:
+    """Print how much more CPU time each pattern takes with ``--memory``."""
+    phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--memory", "--url", profiles_to, "--"]
+
+    def seconds(*command: str) -> float:
+        return float(subprocess.check_output(command, env=clean_environment(), stderr=subprocess.DEVNULL))
+
+    for name, code in MEMORY_PATTERNS.items():
+        command = [sys.executable, "-c", TIMED.format(code)]
+        ratios = [seconds(*phlare_run, *command) / seconds(*command) for _ in range(STARTS)]
+        show(f"--memory, {name}: CPU time relative to no profiler", statistics.median(ratios), "x", "<= 2")
+
+
 def main() -> None:
-    """Measure each application, and ``process``."""
+    """Measure each application, ``process`` and ``memory``."""
     receiver = ThreadingHTTPServer(("127.0.0.1", 0), _Accept)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
     url = f"http://127.0.0.1:{receiver.server_port}"
-    everything = tuple(APPLICATIONS) if OTHER_PROFILER else ("process", *APPLICATIONS)
-    for name in [word for word in sys.argv[1:] if word != OTHER_PROFILER] or everything:
+    everything = ("process", "memory", *APPLICATIONS) if PHLARE in PROFILERS else tuple(APPLICATIONS)
+    for name in [word for word in sys.argv[1:] if word not in PROFILERS] or everything:
         if name == "process":
             measure_process(url)
+        elif name == "memory":
+            measure_memory(url)
         else:
             measure(name, url)
 

@@ -46,6 +46,9 @@ HEADER = struct.Struct("=BBHIIIQIIqqQ")
 Header = tuple[int, ...]
 KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS, VALUE, COUNT, REFERENCE = range(12)
 
+#: A bit of the field LABELS: the call began inside that block.
+ENCLOSES_CALL = 1 << 31
+
 #: The extension starts a new table after half as many sites. A running coroutine may still refer to the previous one.
 _MAX_SITES = 2 * 8192
 _NO_STACK = HashedStack()

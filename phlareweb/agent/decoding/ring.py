@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import mmap
+import os
 from contextlib import suppress
 
 HEADER_SIZE = 64 << 10
 #: The 64-bit words of the header.
-_WRITTEN, _READ, _LOST_EVENTS = range(3)
+_WRITTEN, _READ, _LOST_EVENTS, _READER_PID = range(4)
 
 
 class RingReader:
@@ -17,6 +18,7 @@ class RingReader:
         """Map the log. The caller closes ``descriptor``. Raises OSError."""
         self._memory = mmap.mmap(descriptor, 0)
         self._header = memoryview(self._memory).cast("Q")
+        self._header[_READER_PID] = os.getpid()
         self._size = len(self._memory) - HEADER_SIZE
 
     @property

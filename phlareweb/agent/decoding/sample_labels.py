@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from phlareweb.agent.decoding.call_ledger import CallLedger, CallName
-from phlareweb.agent.decoding.events import TASK, SamplerEvent
+from phlareweb.agent.decoding.events import ENCLOSES_CALL, TASK, SamplerEvent
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.labels import MAX_TASK_NAMES, OTHER_NAME, with_defaults, without_numbers
 from phlareweb.agent.schemas import NO_PYTHON_FRAME, SampleKey
@@ -33,9 +33,11 @@ class SampleLabeller:
 
     def of_work(self, labels: int, call: CallName) -> LabelPairs:
         """Return the labels of a call and of a block or task. A task's name applies only outside calls."""
-        pairs, is_task_name = self._definitions[labels] or ((), False)
+        pairs, is_task_name = self._definitions[labels & ~ENCLOSES_CALL] or ((), False)
         of_call = self._calls.labels_of(call)
-        return of_call if of_call and is_task_name else with_defaults(pairs, of_call)
+        if of_call and is_task_name:
+            return of_call
+        return with_defaults(of_call, pairs) if labels & ENCLOSES_CALL else with_defaults(pairs, of_call)
 
     def key(self, event: SamplerEvent, more: LabelPairs = ()) -> SampleKey:
         """Return the stack and the labels of a sample."""
@@ -44,13 +46,22 @@ class SampleLabeller:
             labels = self._combined(
                 event.labels, call, self.thread_names.get(event.thread, "unnamed"), stack.is_in_coroutine
             )
-        elif not (labels := self.of_work(event.labels, call)):
-            labels = (("task", _label_value(event.name, self._seen_tasks)),) if event.name else _UNNAMED_TASK
+        else:
+            labels = self._of_suspended_task(event, call)
         return stack or (NO_PYTHON_FRAME,), with_defaults(labels, more) if more else labels
 
     def key_with_span(self, event: SamplerEvent) -> SampleKey:
         """Return the stack and the labels of a sample, including the ids of its span."""
         return self.key(event, span_labels(event.span) if event.has_span else ())
+
+    def _of_suspended_task(self, event: SamplerEvent, call: CallName) -> LabelPairs:
+        """Prefer the task's own name to the one in its context, which is not updated by every way of naming a task."""
+        pairs, is_task_name = self._definitions[event.labels & ~ENCLOSES_CALL] or ((), False)
+        if event.name and not event.call and (is_task_name or not pairs):
+            named = (("task", _label_value(event.name, self._seen_tasks)),)
+            if named != _UNNAMED_TASK:
+                return named
+        return self.of_work(event.labels, call) or _UNNAMED_TASK
 
     def _combine(self, labels: int, call: CallName, thread: str, is_in_coroutine: bool) -> LabelPairs:
         pairs = self.of_work(labels, call) or (_UNNAMED_TASK if is_in_coroutine else ())

@@ -1,4 +1,4 @@
-"""Detects event-loop stalls, using the samples that the watchdog takes of long-running callbacks."""
+"""Detects event-loop stalls, using the samples that the sampling thread takes of long-running callbacks."""
 
 from __future__ import annotations
 

@@ -6,15 +6,19 @@ import gzip
 from collections.abc import Iterable, Mapping
 from functools import cache, lru_cache
 
-from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ValueType
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ValueType
 
 _UINT64_MASK = (1 << 64) - 1
+# The tags of the most frequent messages, with a placeholder for each value. Generic encoding takes twice as long.
+_FUNCTION = b"\x08%b\x10%b\x18%b\x20%b"  #: id, name, system name, file
+_LINE = b"\x08%b\x10%b"  #: function, line
+_LOCATION = b"\x08%b\x22%c%b"  #: id, size of the line, line
 
 
 def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | None = None) -> bytes:
     """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes."""
     strings = {"": 0}
-    functions: dict[tuple[str, str, str], int] = {}
+    functions: dict[tuple[str, str, str], bytes] = {}
     locations: dict[Frame, bytes] = {}  # the id of each, as a varint
     parts = []
 
@@ -29,19 +33,24 @@ def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | No
         name, file, line = frame
         function = name, system_names.get(frame, "") if system_names else "", file
         if function not in functions:
-            functions[function] = len(functions) + 1
-            parts.append(_bytes(5, _integers(len(functions), *map(string, function))))
-        locations[frame] = _varint(len(locations) + 1)
-        parts.append(_bytes(4, _integers(len(locations)) + _bytes(4, _integers(functions[function], line))))
-        return locations[frame]
+            functions[function] = _varint(len(functions) + 1)
+            fields = functions[function], _varint(string(name)), _varint(string(function[1])), _varint(string(file))
+            parts.append(_bytes(5, _FUNCTION % fields))
+        location = locations[frame] = _varint(len(locations) + 1)
+        encoded_line = _LINE % (functions[function], _varint(line))
+        parts.append(_bytes(4, _LOCATION % (location, len(encoded_line), encoded_line)))
+        return location
+
+    @cache
+    def label_fields(labels: LabelPairs) -> bytes:
+        return b"".join([_bytes(3, value_type(pair)) for pair in labels])
 
     schema = profile.schema
     parts += [_bytes(1, value_type(pair)) for pair in schema.sample_types]
     for (stack, labels), values in profile.samples.items():
         sample = _bytes(1, b"".join([locations.get(frame) or add_location(frame) for frame in stack]))
         sample += _bytes(2, b"".join(map(_varint, values)))
-        sample += b"".join([_bytes(3, value_type(pair)) for pair in labels])
-        parts.append(_bytes(2, sample))
+        parts.append(_bytes(2, sample + label_fields(labels)))
     parts.append(_integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9))
     parts.append(_bytes(11, value_type(schema.period_type)) + _integers(schema.period, first_field=12))
     parts += [_text(6, text) for text in strings]
@@ -63,6 +72,7 @@ def _integers(*values: int, first_field: int = 1) -> bytes:
     return b"".join([_varint(field << 3) + _varint(value) for field, value in enumerate(values, first_field) if value])
 
 
+@lru_cache(maxsize=4096)  # the profiles of a program share most names
 def _text(field: int, text: str) -> bytes:
     return _bytes(field, text.encode(errors="backslashreplace"))  # a file name may contain surrogates
 

@@ -71,6 +71,8 @@ PyObject *begin_call(PyObject *pairs) {
     call->outer_pairs = PyTuple_New(0);
     call->process_id = process_id;
     call->head.identity.id = ++last_id;
+    python.get_variable(labels_variable.key, NULL, &call->head.block);
+    Py_XDECREF(call->head.block);
     if ((id_of(parent) && !nest_in(parent, call)) || !look_up_id(label_ids, pairs, &call->head.identity.labels)) {
         Py_DECREF(call);
         return NULL;

@@ -49,7 +49,7 @@ static inline uintptr_t reference_at(const void *frame, int offset) { return wor
 bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call);
 bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
 bool is_in_profiled_interpreter(void); /* another interpreter has its own GIL and objects */
-bool ignore_error(void); /* clears an Exception; returns false for KeyboardInterrupt and the like, which must propagate */
+bool ignore_error(void); /* clears an Exception; returns false for KeyboardInterrupt and the like */
 /* Replaces the C function of a method. The type and its instances stay the same objects. */
 bool replace_method(PyObject *type, const char *name, void *hook, void *original);
 const char *own_frame(void);
@@ -65,8 +65,8 @@ enum thread_activity {
 enum thread_activity activity_of(pid_t tid);
 enum thread_activity activity_or_state_of(pid_t tid);
 
-/* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a caller
- * that holds the GIL at a point where Python code could run. */
+/* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a
+ * caller that holds the GIL at a point where Python code could run. */
 enum access { READ_SAFELY, READ_DIRECTLY };
 void begin_peeking(enum access access);
 bool peek(uintptr_t address, void *target, size_t size);

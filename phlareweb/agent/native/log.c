@@ -4,6 +4,7 @@
  */
 #include "log.h"
 
+#include <signal.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
@@ -21,7 +22,7 @@ uint32_t log_generation;
 
 static struct header {
     _Atomic uint64_t written, read; /* bytes since the start */
-    _Atomic uint64_t lost_events;
+    _Atomic uint64_t lost_events, reader_pid;
 } *header;
 static uint64_t appended;
 static atomic_flag locked = ATOMIC_FLAG_INIT;
@@ -91,6 +92,10 @@ struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload,
 }
 
 uint64_t log_bytes_read(void) { return header ? header->read : 0; }
+
+bool has_reader_exited(void) {
+    return header && header->reader_pid && kill((pid_t)header->reader_pid, 0) != 0 && errno == ESRCH;
+}
 
 void log_reset_after_fork(void) {
     is_recording = false;

@@ -3,6 +3,8 @@
 #include "system.h"
 
 #define SPAN_SIZE 24
+/* Set in `event.labels` if the call began inside that block, so that the labels of the call take precedence. */
+#define ENCLOSES_CALL ((uint32_t)1 << 31)
 
 /* `decoding/events.py` documents the fields of each kind. The kinds from EVENT_CPU on are samples. */
 enum event_kind {
@@ -44,3 +46,4 @@ void log_close(void);
 struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size);
 struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload, size_t size);
 uint64_t log_bytes_read(void);
+bool has_reader_exited(void);

@@ -55,7 +55,9 @@ static struct table *table;
 static _Atomic uint64_t cached_sizes[1 << SIZE_CACHE_BITS]; /* the low bits of the address, and the size */
 static struct allocator originals[PYTHON_DOMAINS + 1];
 
-static _Atomic uint32_t *bucket_of(void *address) { return &table->buckets[hash_bits((uintptr_t)address, BUCKET_BITS)]; }
+static _Atomic uint32_t *bucket_of(void *address) {
+    return &table->buckets[hash_bits((uintptr_t)address, BUCKET_BITS)];
+}
 
 static bool may_be_sampled(void *address) { return atomic_load_explicit(bucket_of(address), memory_order_relaxed); }
 
@@ -78,7 +80,8 @@ static inline int64_t sampled_bytes(size_t size) {
     /* A countdown starts at a random point, so that short threads are sampled fairly. */
     if (countdown.distance != mean) countdown.remaining = (int64_t)((double)mean * random_fraction());
     countdown.distance = mean;
-    for (countdown.remaining -= (int64_t)size; countdown.remaining < 0; bytes += mean) countdown.remaining += jittered(mean);
+    for (countdown.remaining -= (int64_t)size; countdown.remaining < 0; bytes += mean)
+        countdown.remaining += jittered(mean);
     return bytes;
 }
 

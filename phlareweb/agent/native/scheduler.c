@@ -18,7 +18,9 @@
 #define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
 #define WINDOW_NS (500 * MILLISECOND)
 #define INTERVAL_NS SECOND
-#define MAX_UNREAD_INTERVALS 5
+/* A new log does not know the heap, so an uploader that still exists gets more time. */
+#define MIN_UNREAD_INTERVALS 3
+#define MAX_UNREAD_INTERVALS 30
 /* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
 #define POLLING_PER_CPU_TIME 5
 
@@ -75,11 +77,15 @@ static void next_interval(int64_t now) {
     register_python_threads();
     end_interval();
     uint64_t bytes_read = log_bytes_read();
+    state.unread_intervals = bytes_read == state.bytes_read ? state.unread_intervals + 1 : 0;
+    bool is_abandoned = state.unread_intervals >= MAX_UNREAD_INTERVALS ||
+                        (state.unread_intervals >= MIN_UNREAD_INTERVALS && has_reader_exited());
     log_unlock();
     state.interval_start = now;
-    state.unread_intervals = bytes_read == state.bytes_read ? state.unread_intervals + 1 : 0;
     state.bytes_read = bytes_read;
-    if (state.unread_intervals && state.unread_intervals % MAX_UNREAD_INTERVALS == 0) state.on_abandoned();
+    if (!is_abandoned) return;
+    state.unread_intervals = 0;
+    state.on_abandoned();
 }
 
 static void run_cycle(int64_t now) {
@@ -124,6 +130,8 @@ static void *sample_until_stopped(void *unused) {
         }
         if (now >= threads_due) threads_due = now + poll_threads(now);
         int64_t loops_due = poll_loops(now);
+        /* A wake-up costs more than its work, so a cycle joins a poll of the loops that is due at about its time. */
+        if (llabs(loops_due - cycle_due) <= state.pause_ns / 4) cycle_due = loops_due;
         due = Py_MIN(Py_MIN(cycle_due, threads_due), loops_due);
     }
     return NULL;

@@ -1,8 +1,8 @@
 /* Reads the Python stack and the labels of a thread, without the GIL and from signal handlers.
  *
- * A code object may be freed before the uploader decodes the log, so its names and line table are copied into the log when it
- * is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction. With the
- * id 0, the other half is the definition of a template's line, or 0 for the frames that were cut out of a deep stack.
+ * A code object may be freed before the uploader decodes the log, so its names and line table are copied into the log
+ * when it is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction. With
+ * the id 0, the other half is the definition of a template's line, or 0 for the frames that were cut from a deep stack.
  */
 #include "stacks.h"
 
@@ -68,8 +68,10 @@ void begin_stack(enum access access) {
 }
 
 void add_frame(const char *frame) {
-    *frame_at(depth++) = (struct frame){reference_at(frame, layout.frame_code), word_at(frame, layout.frame_instruction),
-                                        template_line_of(frame), frame[layout.frame_owner] == OWNED_BY_GENERATOR};
+    *frame_at(depth++) = (struct frame){
+        reference_at(frame, layout.frame_code), word_at(frame, layout.frame_instruction),
+        template_line_of(frame), frame[layout.frame_owner] == OWNED_BY_GENERATOR,
+    };
 }
 
 bool add_frames_from(uintptr_t at) {
@@ -160,7 +162,8 @@ static bool read_codes(int count) {
             code_addresses[needed++] = (struct iovec){(void *)frame->code, CODE_HEADER};
     }
     struct iovec local = {codes, needed * CODE_HEADER};
-    if (needed && process_vm_readv(process_id, &local, 1, code_addresses, needed, 0) != (ssize_t)local.iov_len) return false;
+    if (needed && process_vm_readv(process_id, &local, 1, code_addresses, needed, 0) != (ssize_t)local.iov_len)
+        return false;
     for (size_t index = 0; index < needed; index++)
         if (!update_function((uintptr_t)code_addresses[index].iov_base, codes[index])) return false;
     return true;
@@ -188,12 +191,12 @@ static int resolve_frames(void) {
     return resolved;
 }
 
-struct call_identity peek_call(uintptr_t context) {
+struct call_head peek_call(uintptr_t context) {
     struct call_head call;
     uintptr_t address = peek_variable(context, call_variable);
     bool is_running = address != (uintptr_t)Py_None && peek(address, &call, sizeof call) &&
                       call.ob_base.ob_type == call_type && call.identity.id;
-    return is_running ? call.identity : (struct call_identity){0};
+    return is_running ? call : (struct call_head){0};
 }
 
 struct call_identity log_call_labels(struct call_identity call) {
@@ -204,8 +207,11 @@ struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context) {
     char span[BYTES_DATA + SPAN_SIZE];
     bool has_span = peek(peek_variable(context, span_variable), span, sizeof span) &&
                     word_at(span, OBJECT_SIZE) == SPAN_SIZE && word_at(span, OBJECT_TYPE) == (uintptr_t)&PyBytes_Type;
-    uint32_t labels = log_definition(description_of(OBJECT_LABELS, peek_variable(context, labels_variable)));
-    struct call_identity call = log_call_labels(peek_call(context));
+    uintptr_t block = peek_variable(context, labels_variable);
+    struct call_head head = peek_call(context);
+    struct call_identity call = log_call_labels(head.identity);
+    uint32_t labels = log_definition(description_of(OBJECT_LABELS, block));
+    if (labels && block == (uintptr_t)head.block) labels |= ENCLOSES_CALL;
     int count = resolve_frames();
     size_t span_size = has_span ? SPAN_SIZE : 0;
     struct event *event = count < 0 ? NULL : log_append(kind, thread, span_size + count * sizeof *locations);

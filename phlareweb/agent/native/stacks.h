@@ -10,7 +10,11 @@
 #define MAX_DEPTH 4096
 
 /* The beginning of a `Call` object. Its identity changes only under the lock. */
-struct call_head { PyObject_HEAD struct call_identity identity; };
+struct call_head {
+    PyObject_HEAD
+    struct call_identity identity;
+    PyObject *block; /* the value of the labels variable when it began; never freed */
+};
 extern PyTypeObject *call_type;
 
 bool stacks_open(void);
@@ -31,6 +35,6 @@ void add_frame(const char *frame);      /* the caller of the frame that was adde
 bool add_frames_from(uintptr_t frame); /* with all its callers */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 
-struct call_identity peek_call(uintptr_t context);
+struct call_head peek_call(uintptr_t context); /* zeros if no call is running */
 struct call_identity log_call_labels(struct call_identity call); /* returns the value for `event.call` */
 bool log_string(enum event_kind kind, uintptr_t string); /* 0 is the empty string */

@@ -21,7 +21,7 @@ struct hidden_thread task_thread;
 static int64_t period_ns;
 static PyTypeObject *task_type, *future_type;
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
-static struct { PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context; } names;
+static struct { PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name; } names;
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
 static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
@@ -99,7 +99,7 @@ static int find_task_field(PyObject *value, void *argument) {
 static bool is_chosen(PyObject *task, PyObject *context) {
     log_lock();
     begin_peeking(READ_DIRECTLY);
-    uint64_t call = peek_call((uintptr_t)context).id;
+    uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
     if (hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride) return false;
     for (int index = 0; call && index < cycle.busy_count; index++)
@@ -131,14 +131,20 @@ static void sample_task(PyObject *task) {
     log_unlock();
 }
 
+static int find_greenlet_name(PyObject *value, void *name) {
+    return PyDict_CheckExact(value) && (*(PyObject **)name = PyDict_GetItem(value, names.name));
+}
+
 static void sample_greenlet(PyObject *greenlet) {
     PyObject *frame = attribute(greenlet, names.gr_frame); /* None unless it is suspended */
     if (!frame || Py_TYPE(frame) != python.frame_type) return;
-    PyObject *context = attribute(greenlet, names.gr_context);
+    PyObject *context = attribute(greenlet, names.gr_context), *name = NULL;
     if (!is_chosen(greenlet, context)) return;
+    visit_referents(greenlet, find_greenlet_name, &name);
     log_lock();
     begin_stack(READ_DIRECTLY);
-    if (add_frames_from(word_at(frame, FRAME_OBJECT_FRAME))) log_task(context, NULL, false);
+    if (add_frames_from(word_at(frame, FRAME_OBJECT_FRAME)))
+        log_task(context, name && PyUnicode_CheckExact(name) ? name : NULL, false);
     log_unlock();
 }
 
@@ -184,7 +190,7 @@ static void find_busy_calls(void) {
         bool may_be_busy = thread->meter.is_running || thread->wall.has_call || cycle.at - thread->active_at < SECOND;
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
-        uint64_t call = peek_call(peek_context(thread->state)).id;
+        uint64_t call = peek_call(peek_context(thread->state)).identity.id;
         if (call) cycle.busy_calls[cycle.busy_count++] = call;
     }
     log_unlock();
@@ -229,9 +235,9 @@ static void *sample_until_stopped(void *unused) {
 }
 
 bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
-#define INTERN(name) (names.name || (names.name = PyUnicode_InternFromString(#name)))
+#define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
     if (!(INTERN(cr_suspended) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) && INTERN(gr_frame) &&
-          INTERN(gr_context)))
+          INTERN(gr_context) && INTERN(name)))
         return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;

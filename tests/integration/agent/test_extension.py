@@ -98,6 +98,7 @@ def test_a_suspended_greenlet_has_wall_time(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "recorded.py", "greenlets"])
 
     wait_for(lambda: receiver.total("wall", "pause", task="Greenlet-_") > 0.5e9 * WAIT_SECONDS, 30, "the wait arrives")
+    assert receiver.total("wall", "pause", task="poll-_") > 0.5e9 * WAIT_SECONDS
 
 
 def test_a_growing_string_counts_once_and_rapid_allocations_are_estimated(receiver: ProfileReceiver) -> None:

@@ -70,7 +70,7 @@ async def run_tasks():
     await asyncio.create_task(rename_itself())
     (task := asyncio.create_task(get_renamed())).set_name("export")
     await task
-    with agent.call("all"):
+    with agent.labelled(task="outer"), agent.call("all"):
         await asyncio.gather(stream(), save(), load())
 
 
@@ -84,7 +84,9 @@ def greenlets():
     def pause():
         gevent.sleep(WAIT_SECONDS)
 
-    gevent.spawn(pause).join()
+    both = [gevent.spawn(pause), gevent.spawn(pause)]
+    both[0].name = "poll-1"
+    gevent.joinall(both)
 
 
 def append():
