@@ -31,6 +31,7 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
     flask.handle_user_exception = _noting_error(flask.handle_user_exception)
     flask.handle_exception = _noting_error(flask.handle_exception)
     flask.__call__ = wsgi_boundary(profiler, flask.__call__)
+    flask.wsgi_app = wsgi_boundary(profiler, flask.wsgi_app)  # middleware may call it directly
 
 
 def _noting_error(original: Callable[..., Any]) -> Callable[..., Any]:

@@ -1,0 +1,253 @@
+"""Small programs that use one integration each: ``integrated.py NAME [ARGUMENT]``."""
+
+import asyncio
+import io
+import logging
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from wsgiref.util import FileWrapper, setup_testing_defaults
+
+
+def compute(seconds):
+    end = time.thread_time() + seconds
+    while time.thread_time() < end:
+        sorted(range(300))
+
+
+def plain_wsgi(environ, start_response):
+    start_response("502 Bad Gateway" if environ["REQUEST_METHOD"] == "POST" else "200 OK", [])
+    return [b"ok"]
+
+
+async def plain_asgi(scope, _receive, send):
+    await send({"type": "http.response.start", "status": 502 if scope["method"] == "POST" else 200, "headers": []})
+    await send({"type": "http.response.body", "body": b"ok"})
+
+
+def bodies():
+    from flask import Flask, Response, send_file
+
+    app, closed = Flask(__name__), []
+
+    def chunks():
+        try:
+            yield b"a"
+            raise EOFError
+        finally:
+            closed.append(True)
+
+    def send_mail():
+        closed.append(True)
+
+    @app.get("/later")
+    def later():
+        response = Response()
+        assert response.call_on_close(send_mail) is send_mail
+        return response
+
+    def get(path):
+        setup_testing_defaults(environ := {"PATH_INFO": path, "wsgi.file_wrapper": FileWrapper})
+        return app(environ, lambda *_: None)
+
+    for name in ("broken", "cancelled", "abandoned"):
+        app.add_url_rule(f"/{name}", name, chunks)
+    app.add_url_rule("/file", "file", lambda: send_file(io.BytesIO(b"a"), "text/plain"))
+    app.add_url_rule("/batch", "batch", lambda: app.test_client().get("/file").text)
+
+    assert type(get("/file")) is FileWrapper
+    with suppress(EOFError):
+        list(get("/broken"))
+    body = get("/cancelled")
+    assert next(body) == b"a"
+    body.close()
+    get("/abandoned")
+    get("/later").close()
+    assert list(get("/batch")) == [b"a"]
+    assert len(closed) == 3
+
+
+def after_the_response():
+    from starlette.background import BackgroundTask
+    from starlette.responses import Response
+    from starlette.routing import Route, Router
+
+    tasks = []
+
+    async def refresh():
+        compute(0.3)
+
+    async def signup(_request):
+        tasks.append(asyncio.create_task(refresh()))
+        return Response(background=BackgroundTask(compute, 0.2))
+
+    async def main():
+        scope = {"type": "http", "method": "GET", "path": "/signup"}
+        await Router([Route("/signup", signup)])(scope, None, asyncio.Queue().put)
+        await tasks[0]
+
+    asyncio.run(main())
+
+
+def own_calls():
+    from phlareweb import agent
+
+    @agent.call("coroutine")
+    async def wait():
+        await asyncio.sleep(0.01)
+
+    @agent.call("generator")
+    def rows():
+        yield from range(3)
+
+    async def main():
+        await asyncio.gather(
+            wait(), wait(), asyncio.wait_for(agent.call("cancelled")(asyncio.sleep)(60), 0.01), return_exceptions=True
+        )
+
+    asyncio.run(main())
+    assert next(rows()) == 0
+    with suppress(ValueError), agent.call("block"):
+        assert agent.call("function")(int)("7") == 7
+        int("seven")
+    with agent.call("exit"):
+        sys.exit(0)
+
+
+def dramatiq():
+    import dramatiq
+    from dramatiq.brokers.stub import StubBroker
+
+    broker = StubBroker(middleware=[])
+    parse = dramatiq.actor(lambda text: int(text), actor_name="parse", broker=broker)
+    for text in ("1", "2", "three"):
+        parse.send(text)
+    (worker := dramatiq.Worker(broker, worker_timeout=50)).start()
+    broker.join("default", fail_fast=False)
+    worker.stop()
+
+
+def grpc(kind):
+    import grpc
+
+    def get(request, context):
+        return context.abort(grpc.StatusCode[request.decode()], "") if request else b"ok"
+
+    async def get_async(request, context):
+        return await get(request, context) if request else b"ok"
+
+    def stream(request, _context):
+        yield b"a"
+        yield b"%d" % int(request)
+
+    async def stream_async(request, context):
+        for item in stream(request, context):
+            yield item
+
+    def handlers(get, stream):
+        methods = {
+            "Get": grpc.unary_unary_rpc_method_handler(get),
+            "List": grpc.unary_stream_rpc_method_handler(stream),
+        }
+        return [grpc.method_handlers_generic_handler("Shop", methods)]
+
+    def visit(port):
+        with grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)]) as channel:
+            codes = [
+                channel.unary_unary("/Shop/Get").future(one).code().name
+                for one in (b"", b"NOT_FOUND", b"INTERNAL", b"?")
+            ]
+            assert codes == ["OK", "NOT_FOUND", "INTERNAL", "UNKNOWN"]
+            assert channel.unary_unary("/Shop/Missing").future(b"").code().name == "UNIMPLEMENTED"
+            assert list(channel.unary_stream("/Shop/List")(b"1")) == [b"a", b"1"]
+            with suppress(grpc.RpcError):
+                list(channel.unary_stream("/Shop/List")(b"?"))
+
+    async def serve_async():
+        server = grpc.aio.server(handlers=handlers(get_async, stream_async))
+        port = server.add_insecure_port("127.0.0.1:0")
+        await server.start()
+        await asyncio.to_thread(visit, port)
+        await server.stop(60)
+
+    if kind == "asyncio":
+        asyncio.run(serve_async())
+    else:
+        server = grpc.server(ThreadPoolExecutor(2), handlers(get, stream))
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        visit(port)
+        server.stop(60).wait()
+
+
+def templates(folder):
+    import django
+    import jinja2
+    from django.conf import settings
+    from django.db import connection
+    from django.template import Context, Engine
+
+    class Post:
+        @property
+        def author(self):
+            compute(0.05)
+            return connection.cursor().execute("SELECT 'private', %s", ["private"])
+
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+    django.setup()
+    for kind in ("django", "jinja"):
+        Path(folder, f"list.{kind}").write_text(
+            f'{{% for post in posts %}}\n{{% include "card.{kind}" %}}{{% endfor %}}'
+        )
+        Path(folder, f"card.{kind}").write_text("<li>\n{{ post }}\n{{ post.author }}\n{{ post }}")
+    values = {"posts": [Post()] * 4}
+    Engine([folder]).get_template("list.django").render(Context(values))
+    jinja2.Environment(loader=jinja2.FileSystemLoader(folder)).get_template("list.jinja").render(values)
+
+
+def drivers(url):
+    import asyncpg
+    import psycopg
+    import sqlalchemy
+    from django.conf import settings
+    from django.db import connections
+    from psycopg import sql
+    from sqlalchemy.ext.asyncio import create_async_engine
+
+    with psycopg.connect(url) as connection:
+        assert connection.execute("SELECT %s AS direct", [1]).fetchall() == [(1,)]
+        connection.cursor().executemany(query=b"SELECT %s AS direct", params_seq=[[1], [2]])
+        with connection.cursor("named") as cursor:
+            cursor.execute(sql.SQL("SELECT {} AS direct").format("private"))
+        with suppress(psycopg.Error):
+            connection.execute("SELECT missing")
+
+    parts = sqlalchemy.make_url(url)
+    database = {"NAME": parts.database, "USER": parts.username, "HOST": parts.host, "PORT": parts.port}
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}})
+    connections["default"].cursor().execute("SELECT 1 AS orm")
+    with sqlalchemy.create_engine(parts.set(drivername="postgresql+psycopg")).connect() as connection:
+        connection.exec_driver_sql("SELECT 1 AS orm")
+
+    async def main():
+        async with await psycopg.AsyncConnection.connect(url) as connection:
+            await connection.execute("SELECT $$private$$ AS direct")
+        async with asyncpg.create_pool(url, min_size=1) as pool:
+            assert await pool.fetchval("SELECT 1 AS asyncpg") == 1
+            async with pool.acquire() as connection, connection.transaction():
+                await connection.execute("SELECT $1 AS asyncpg", "private")
+                await (await connection.prepare("SELECT 3 AS asyncpg")).fetch()
+        for driver in ("asyncpg", "psycopg"):
+            engine = create_async_engine(parts.set(drivername=f"postgresql+{driver}"))
+            async with engine.connect() as connection:
+                await connection.exec_driver_sql("SELECT 1 AS orm")
+            await engine.dispose()
+
+    asyncio.run(main())
+
+
+if __name__ == "__main__":
+    logging.disable()
+    globals()[sys.argv[1]](*sys.argv[2:])

@@ -1,0 +1,165 @@
+"""A call is the whole request or task, in every supported server, framework and queue."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections import Counter
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
+from tests.integration.agent.programs.timed import MILLISECONDS, PAYMENTS, REPORTS
+from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
+from tests.support.cluster import postgresql
+from tests.support.cluster.cluster import free_port, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+
+def by_leaf(receiver: ProfileReceiver, sample_type: str, **labels: str) -> Counter[str]:
+    totals: Counter[str] = Counter()
+    for sample in receiver.select(sample_type, **labels):
+        totals[sample.functions[0]] += sample.value
+    return totals
+
+
+def wait_for_total(receiver: ProfileReceiver, sample_type: str, total: int, **labels: str) -> None:
+    wait_for(lambda: receiver.total(sample_type, **labels) >= total, 30, f"all {sample_type} arrive")
+
+
+@pytest.mark.parametrize("program", ["django", "django_asgi", "flask", "fastapi", "aiohttp", "celery"])
+def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiver, program: str) -> None:
+    number = "{n}" if program in ("fastapi", "aiohttp") else "<n>"
+    report, pay = {"route": f"/v1/report/{number}", "method": "GET"}, {"route": f"/v1/pay/{number}", "method": "POST"}
+    failures = {"LookupError": 2, "HTTP 503": 1}
+    if program == "celery":
+        report, pay, failures = {"task": "report"}, {"task": "pay"}, {"LookupError": 2}
+
+    durations = sorted(json.loads(receiver.profile([sys.executable, "timed.py", program]).stdout))
+    wait_for_total(receiver, "calls", REPORTS, **report)
+
+    assert (receiver.total("calls", **report), receiver.total("calls", **pay)) == (REPORTS, len(PAYMENTS))
+    assert by_leaf(receiver, "failures") == by_leaf(receiver, "failures", **pay) == failures
+    source = (PROGRAMS / "timed.py").read_text("utf-8").splitlines()
+    for failure in receiver.select("failures", "LookupError"):
+        assert source[failure.lines[1] - 1].endswith("# the failing line")
+
+    counts, sums = (by_leaf(receiver, kind, __name__="call_durations", **report) for kind in ("calls", "duration"))
+    histogram = DurationHistogram(
+        {bucket_bound_ns(leaf): DurationBucket(count, sums[leaf]) for leaf, count in counts.items()}
+    )
+    wall_ns = receiver.total("wall", **report)
+    for percent in (50, 95):  # of 100 calls, any value between two neighbours is the percentile
+        assert 0.95 * durations[percent - 1] <= histogram.quantile(percent / 100) <= 1.05 * durations[percent]
+    assert wall_ns == pytest.approx(sum(durations), rel=0.1)
+    assert receiver.total("wall", "in_pool", **report) == pytest.approx(sum(MILLISECONDS) * 1e6, rel=0.5)
+    assert receiver.total("calls", __name__="call_samples", outcome="slow", **report) > 0
+    assert receiver.total("calls", __name__="call_samples", outcome="failed", **pay) > 0
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "gunicorn integrated:plain_wsgi --bind 127.0.0.1:{}",
+        "gunicorn integrated:plain_wsgi --threads 2 --bind 127.0.0.1:{}",
+        "gunicorn integrated:plain_wsgi --worker-class gevent --bind 127.0.0.1:{}",
+        "granian integrated:plain_wsgi --interface wsgi --port {}",
+        "granian integrated:plain_asgi --interface asginl --port {}",
+        "uvicorn integrated:plain_asgi --lifespan off --port {}",
+    ],
+)
+def test_an_application_without_a_framework_has_calls_by_method(receiver: ProfileReceiver, command: str) -> None:
+    port = free_port()
+
+    def responds(method: str = "GET") -> bool:
+        with suppress(ConnectionRefusedError), closing(HTTPConnection("127.0.0.1", port, timeout=120)) as connection:
+            connection.request(method, "/")
+            return connection.getresponse().read() == b"ok"
+        return False
+
+    arguments = [*receiver.phlare_run(), sys.executable, "-m", *command.format(port).split()]
+    with subprocess.Popen(arguments, cwd=PROGRAMS, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
+        try:
+            wait_for(responds, 120, "the server responds")
+            assert all(map(responds, ["POST", "PURGE", "MKCOL"]))
+            wait_for_total(receiver, "calls", 4)
+        finally:
+            server.terminate()
+
+    assert by_leaf(receiver, "calls") == {"[no route]": 4}
+    assert [receiver.total("calls", method=method) for method in ("GET", "POST", "OTHER")] == [1, 1, 2]
+    assert by_leaf(receiver, "failures", method="POST") == {"HTTP 502": 1}
+
+
+GRPC = {"/Shop/Get": 4, "/Shop/List": 2}, {"gRPC INTERNAL": 1, "KeyError": 1, "ValueError": 1}
+CALLS_AND_FAILURES = {
+    "bodies": (
+        {"/file": 2, "/broken": 1, "/cancelled": 1, "/batch": 1, "/later": 1, "__main__.bodies.<locals>.send_mail": 1},
+        {"EOFError": 1},
+    ),
+    "own_calls": (
+        {"coroutine": 2, "cancelled": 1, "generator": 1, "block": 1, "function": 1, "exit": 1},
+        {"ValueError": 1},
+    ),
+    "dramatiq": ({"parse": 3}, {"ValueError": 1}),
+    "grpc threads": GRPC,
+    "grpc asyncio": GRPC,
+}
+
+
+@pytest.mark.parametrize("program", CALLS_AND_FAILURES)
+def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -> None:
+    calls, failures = CALLS_AND_FAILURES[program]
+
+    receiver.profile([sys.executable, "integrated.py", *program.split()])
+    wait_for_total(receiver, "calls", sum(calls.values()))
+
+    assert (by_leaf(receiver, "calls"), by_leaf(receiver, "failures")) == (calls, failures)
+
+
+def test_own_calls_need_no_profiler() -> None:
+    done = run([sys.executable, "integrated.py", "own_calls"])
+
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_work_after_the_response_is_not_charged_to_the_request(receiver: ProfileReceiver) -> None:
+    receiver.profile([sys.executable, "integrated.py", "after_the_response"])
+    wait_for_total(receiver, "calls", 2)
+
+    assert by_leaf(receiver, "calls") == {"/signup": 1, "__main__.compute": 1}
+    assert receiver.cpu_seconds(route="/signup") < 0.05
+    assert receiver.cpu_seconds("compute", task="__main__.compute") == pytest.approx(0.2, rel=0.3)
+
+
+def test_templates_are_frames_and_statements_are_not_sent_by_default(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    receiver.profile([sys.executable, "integrated.py", "templates", str(tmp_path)])
+    wait_for_total(receiver, "queries", 8)
+
+    def in_templates(sample_type: str, kind: str) -> int:
+        frames = {(f"card.{kind}", 3), (f"list.{kind}", 2)}
+        return sum(
+            one.value for one in receiver.select(sample_type) if frames <= {*zip(one.functions, one.lines, strict=True)}
+        )
+
+    for kind in ("django", "jinja"):
+        assert in_templates("queries", kind) == 4
+        assert in_templates("cpu", kind) > 0.1e9
+    assert "SELECT" not in repr(receiver.samples)
+
+
+@pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
+def test_a_query_counts_once_whether_an_orm_or_the_program_calls_the_driver(receiver: ProfileReceiver) -> None:
+    statements = {"SELECT ? AS direct": 4, "SELECT missing": 1, "SELECT ? AS asyncpg": 3, "SELECT ? AS orm": 4}
+
+    with postgresql.running() as databases:
+        receiver.profile([sys.executable, "integrated.py", "drivers", databases.direct], "--sql")
+    wait_for_total(receiver, "queries", sum(statements.values()))
+
+    assert by_leaf(receiver, "queries") == statements
+    assert receiver.total("queries", "main") == 6
