@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from ingest.demo.schedule import Push
+from ingest.demo.schedule import NEW_RELEASES, RELEASE_STEP_SECONDS, Push
+from ingest.profiles.calls import CPU_TIME
 from ingest.profiles.suspects import DEMO_CLIENT
 from ingest.text.urls import InvalidUrlError, parse_address
 
@@ -82,6 +83,21 @@ class PushClient:
         except (OSError, http.client.HTTPException) as error:
             return str(error) or type(error).__name__
         return "" if status == 202 else str(_document(response_body).get("message") or f"the server returned {status}")
+
+    def earlier_release_time(self, start_ns: int) -> int | None:
+        """Return the release time of an earlier run whose new releases have profiles after ``start_ns``.
+
+        Return None if there is no such run, or if the query fails, as it does with a token that may only push.
+        """
+        step_ms = RELEASE_STEP_SECONDS * 1000
+        start_ms = start_ns // 10**6 // step_ms * step_ms
+        query = urlencode({"query": CPU_TIME.id + NEW_RELEASES, "from": start_ms, "step": f"{RELEASE_STEP_SECONDS}s"})
+        try:
+            _, _, body = self._request("GET", f"{self._address.path}/api/v1/timeline?{query}", None)
+        except (OSError, http.client.HTTPException):
+            return None
+        step_ends_ms = [end_ms for line in _document(body).get("series", []) for end_ms in line["timestamps_ms"]]
+        return (min(step_ends_ms) - step_ms) * 10**6 if step_ends_ms else None
 
     def is_ready(self) -> tuple[bool, str]:
         """Return whether the server accepts pushes, and the reason if it does not."""

@@ -30,7 +30,7 @@ class DemoRecording:
     samples: int
     sample_types: tuple[str, ...]  #: ``type/unit``
     totals: tuple[int, ...]  #: sum of the values per sample type
-    sent_with: str = ""  #: for a profile of calls, queries or stalls: the name of the CPU profile of the same interval
+    sent_with: str = ""  #: the name of the CPU profile from the same upload, if this profile accompanies one
     directory: Path = field(default=RECORDINGS_DIR)
 
     @property

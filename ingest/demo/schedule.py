@@ -1,7 +1,7 @@
 """The demo's push schedule: a small shop with five services in two regions, and a load that rises and falls.
 
-The schedule is a pure function of time. A second run therefore pushes identical profiles, which the server
-deduplicates, and ``--follow`` continues the same curves.
+Two services get a worse release at the same time. The schedule is a pure function of time and of that release time, so
+a second run pushes identical profiles, which the server deduplicates, and ``--follow`` continues the same curves.
 """
 
 from __future__ import annotations
@@ -18,25 +18,22 @@ from ingest.time_units import NS_PER_SECOND
 
 #: The length of one simulated day.
 DAY_SECONDS = 40 * 60
-#: One region switches between checkout 1.4.0 and 1.5.0 at this interval, so that every hour contains a rollout. The
-#: tracking service gets a new release at the same interval, and each release moves the N+1 query to a different route.
-ROLLOUT_SECONDS = 20 * 60
+#: The age of the new releases when the demo is first run. The server does not judge a release in its first minutes.
+RELEASE_AGE_SECONDS = 25 * 60
+#: The release time is a multiple of this step, so that a later run can read it exactly from a timeline.
+RELEASE_STEP_SECONDS = 60
+NEW_RELEASES = '{namespace="shop", service_name=~"checkout|tracking", version=~"1.5.0|2.4.0"}'
 #: The amplitude of the random variation in load.
 JITTER = 0.15
-#: Generated version numbers start again after this many releases.
-_VERSIONS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
     """A sequence of profiles from one service and region."""
 
-    kinds: tuple[str, ...]  #: kinds of recordings; if there are two, they are releases that alternate
+    kinds: tuple[str, ...]  #: kinds of recordings; if there are two, the second is the new release
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
-    #: If set, each rollout gets a new version with this prefix. If empty, the version comes from the recordings.
-    version_prefix: str = ""
-    delay_seconds: int = 0  #: how long after the first region this stream gets a release
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -53,9 +50,8 @@ STREAMS = (
     Stream(("node_wall",), US, 0.3),
     Stream(("node_heap",), EU),
     Stream(("java_cpu",), EU, 0.5),
-    # The delay keeps a release running in the second region until its successor is old enough to be compared.
-    Stream(("fastapi_orders", "fastapi_depots"), EU, version_prefix="2."),
-    Stream(("fastapi_orders", "fastapi_depots"), US, 0.3, "2.", delay_seconds=ROLLOUT_SECONDS // 2),
+    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), EU),
+    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), US, 0.3),
 )
 
 
@@ -68,30 +64,37 @@ class Push:
     time_ns: int
 
 
+def release_time(start_ns: int, end_ns: int) -> int:
+    """Return when the new releases begin in a history of this range. A short history is split in the middle."""
+    step_ns = RELEASE_STEP_SECONDS * NS_PER_SECOND
+    return max(end_ns - RELEASE_AGE_SECONDS * NS_PER_SECOND, (start_ns + end_ns) // 2) // step_ns * step_ns
+
+
 def schedule(
     recordings: Sequence[DemoRecording],
     start_ns: int,
     end_ns: int,
     interval_seconds: int,
+    release_ns: int,
     streams: Sequence[Stream] = STREAMS,
 ) -> Iterator[Push]:
     """Yield the pushes with ``start_ns <= time < end_ns``, oldest first.
 
     Each stream pushes once per interval, at its own offset, as real agents do. A CPU profile is followed by the
-    profiles of calls, queries and stalls that were recorded with it.
+    profiles that were recorded with it. Pushes after ``release_ns`` come from the new releases.
     """
     by_load = _by_load(recordings)
-    counts: dict[str, list[DemoRecording]] = defaultdict(list)
+    companions: dict[str, list[DemoRecording]] = defaultdict(list)
     for one in recordings:
-        counts[one.sent_with].append(one)
+        companions[one.sent_with].append(one)
     step_ns = interval_seconds * NS_PER_SECOND
     for tick_ns in range(start_ns // step_ns * step_ns, end_ns, step_ns):
         for number, stream in enumerate(streams):
             time_ns = tick_ns + step_ns * number // len(streams)
             if start_ns <= time_ns < end_ns:
-                choice = by_load[stream.kinds[_rollout(stream, time_ns) % len(stream.kinds)]]
+                choice = by_load[stream.kinds[-1 if time_ns > release_ns else 0]]
                 chosen = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
-                yield from (_push(one, stream, time_ns) for one in (chosen, *counts[chosen.name]))
+                yield from (_push(one, stream, time_ns) for one in (chosen, *companions[chosen.name]))
 
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:
@@ -101,15 +104,8 @@ def load_at(stream: Stream, number: int, time_ns: int) -> float:
     return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
-def _rollout(stream: Stream, time_ns: int) -> int:
-    """Return the number of rollouts since 1970."""
-    return (time_ns // NS_PER_SECOND - stream.delay_seconds) // ROLLOUT_SECONDS
-
-
 def _push(recording: DemoRecording, stream: Stream, time_ns: int) -> Push:
     labels = {**recording.labels, "service_name": recording.service, **dict(stream.labels)}
-    if stream.version_prefix:
-        labels["version"] = f"{stream.version_prefix}{_rollout(stream, time_ns) % _VERSIONS}"
     return Push(recording, tuple(sorted(labels.items())), time_ns)
 
 

@@ -36,10 +36,11 @@ class PushTally:
 
     def lines(self) -> list[str]:
         """Return the summary: one line per service and profile name, then one per rejection reason."""
-        rows = []
-        for key in sorted(self.stored.keys() | self.not_stored.keys()):
+        rows, keys = [], sorted(self.stored.keys() | self.not_stored.keys())
+        width = max([12, *(len(name) for _, name in keys)])
+        for key in keys:
             failed = f", {self.not_stored[key]} not stored" if self.not_stored[key] else ""
-            rows.append(f"  {key[0]:<12} {key[1]:<12} {self.stored[key]:>6} stored{failed}")
+            rows.append(f"  {key[0]:<12} {key[1]:<{width}} {self.stored[key]:>6} stored{failed}")
         for reason, count in self.reasons.most_common():
             message = f": {self.messages[reason]}" if self.messages[reason] else ""
             rows.append(f"  rejected as {reason} {count} times{message[:300]}")

@@ -3,23 +3,14 @@
 from __future__ import annotations
 
 import json
-import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing
-from dataclasses import replace
 from datetime import datetime
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from playwright.sync_api import Page, expect
 
-from ingest.demo.client import PushClient
-from ingest.demo.library import load_recordings
-from ingest.demo.rules import GROUP, NAMESPACE
-from ingest.demo.schedule import ROLLOUT_SECONDS, schedule
-from ingest.demo.sender import PushTally, send_all
-from ingest.time_units import NS_PER_SECOND
 from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
@@ -58,21 +49,7 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def open_shop(cluster: Cluster) -> None:
-    """Push an hour of the demo, shifted so that its slower release began 15 minutes ago.
-
-    The server does not evaluate a release in its first minutes.
-    """
-    now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * NS_PER_SECOND
-    end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * NS_PER_SECOND + 15 * MINUTES_NS
-    pushes = [
-        replace(one, time_ns=one.time_ns + now_ns - end_ns)
-        for one in schedule(load_recordings(), end_ns - 58 * MINUTES_NS, end_ns, 60)
-    ]
-    stop, tally = threading.Event(), PushTally()
-    with closing(PushClient(f"http://127.0.0.1:{cluster.port}", "", stop.wait, "")) as client:
-        send_all(pushes, client.push, 8, stop, tally.add)
-        assert client.add_rules(NAMESPACE, GROUP) == ""
-    assert tally.stored.total() == len(pushes)
+    cluster.manage("demo", f"--url=http://127.0.0.1:{cluster.port}", "--interval=60")
 
 
 def leak(cluster: Cluster) -> None:

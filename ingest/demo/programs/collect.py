@@ -22,6 +22,7 @@ RECORDINGS = Path(__file__).resolve().parents[1] / "recordings"
 COUNT = 8
 #: The Java profiler's sampling interval.
 JAVA_PERIOD_NS = 10_000_000
+CALL_LABELS = ("route", "method", "outcome", "span_id")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,17 +40,17 @@ class Source:
     sent_with: str = ""  #: the kind of CPU profile that was pushed together with these profiles
 
 
-def _tracking(slow_route: str) -> list[Source]:
-    """Return the profiles of the tracking service with an N+1 query in one route."""
-    kind = f"fastapi_{slow_route}"
+def _tracking(version: str, *more_names: str) -> list[Source]:
+    """Return the profiles of one release of the tracking service."""
+    kind, labels = f"fastapi_{version}", (("version", version),)
     cpu = Source(
-        kind, f"{slow_route}/process_cpu-{{}}.pb.gz", "python", "phlare run", "tracking", "process_cpu", first=3
+        kind, f"{version}/process_cpu-{{}}.pb.gz", "python", "phlare run", "tracking", "process_cpu", labels, 4
     )
-    counts = [
-        replace(cpu, kind=f"{kind}_{name}", pattern=f"{slow_route}/{name}-{{}}.pb.gz", name=name, sent_with=kind)
-        for name in ("calls", "sql", "stalls")
+    others = [
+        replace(cpu, kind=f"{kind}_{name}", pattern=f"{version}/{name}-{{}}.pb.gz", name=name, sent_with=kind)
+        for name in ("wall", "memory", "calls", "call_durations", "call_samples", "sql", "stalls", *more_names)
     ]
-    return [cpu, *counts]
+    return [cpu, *others]
 
 
 SOURCES = (
@@ -62,8 +63,8 @@ SOURCES = (
     Source("node_wall", "node/wall-{}.pb.gz", "node", "@datadog/pprof 5.20.0", "storefront", "wall"),
     Source("node_heap", "node/heap-{}.pb.gz", "node", "@datadog/pprof 5.20.0", "storefront", "memory"),
     Source("java_cpu", "java/cpu-{}.pb.gz", "java", "async-profiler 4.2", "billing", "process_cpu"),
-    *_tracking("orders"),
-    *_tracking("depots"),
+    *_tracking("2.3.0"),
+    *_tracking("2.4.0", "call_failures"),
 )  # fmt: skip
 
 
@@ -91,15 +92,15 @@ def _read(path: Path) -> profile_pb2.Profile:
 
 
 def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
-    """Remove the CPU sample count and all labels except ``route``.
+    """Remove the sample counts and all labels except those of calls.
 
     The removed data would only add series to the demo.
     """
-    types = 1 if source.name == "process_cpu" else len(profile.sample_type)
+    types = 1 if source.name in ("process_cpu", "wall") else len(profile.sample_type)
     del profile.sample_type[types:]
     for sample in profile.sample:
         del sample.value[types:]
-        for label in [one for one in sample.label if profile.string_table[one.key] != "route"]:
+        for label in [one for one in sample.label if profile.string_table[one.key] not in CALL_LABELS]:
             sample.label.remove(label)
 
 
@@ -113,6 +114,7 @@ def _in_nanoseconds(profile: profile_pb2.Profile) -> None:
 
 def _describe(source: Source, number: int, profile: profile_pb2.Profile) -> dict[str, Any]:
     name, strings = f"{source.kind}_{number}", profile.string_table
+    labels = {(strings[label.key], strings[label.str]) for one in profile.sample for label in one.label if label.str}
     return {
         "name": name,
         "kind": source.kind,
@@ -121,9 +123,7 @@ def _describe(source: Source, number: int, profile: profile_pb2.Profile) -> dict
         "profiler": source.profiler,
         "service": source.service,
         "labels": {"__name__": source.name, **dict(source.labels)},
-        "sample_labels": sorted(
-            {f"{strings[label.key]}={strings[label.str]}" for one in profile.sample for label in one.label if label.str}
-        ),
+        "sample_labels": sorted(f"{key}={value}" for key, value in labels if key != "span_id"),
         "samples": len(profile.sample),
         "sample_types": [f"{strings[one.type]}/{strings[one.unit]}" for one in profile.sample_type],
         "totals": [sum(one.value[i] for one in profile.sample) for i in range(len(profile.sample_type))],

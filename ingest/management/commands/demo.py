@@ -8,6 +8,8 @@ import threading
 import time
 from argparse import ArgumentParser
 from contextlib import closing
+from functools import partial
+from itertools import count
 from typing import Any
 
 import click
@@ -20,7 +22,7 @@ from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
-from ingest.demo.schedule import STREAMS, Push, schedule
+from ingest.demo.schedule import STREAMS, Push, release_time, schedule
 from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
 from ingest.text.token_text import clean_token, header_problem
@@ -65,11 +67,16 @@ class Command(BaseCommand):
         tally = PushTally()
         started = time.monotonic()
         with closing(client), stopped_by_ctrl_c(stop):
-            end_ns = self._fill(client, options, stop, tally)
+            end_ns = time.time_ns()
+            start_ns = end_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * NS_PER_SECOND
+            release_ns = client.earlier_release_time(start_ns) or release_time(start_ns, end_ns)
+            pushes = partial(schedule, load_recordings(), interval_seconds=options["interval"], release_ns=release_ns)
+            self._fill(client, list(pushes(start_ns, end_ns)), options["threads"], stop, tally)
             if rejection := client.add_rules(NAMESPACE, GROUP):
                 self.stderr.write(f"the example alerting rule was not added: {rejection}")
-            while options["follow"] and not stop.is_set():
-                end_ns = self._follow(client, options, stop, tally, end_ns)
+            while options["follow"] and not stop.wait(max(options["interval"] / len(STREAMS), 0.5)):
+                start_ns, end_ns = end_ns, time.time_ns()
+                send_all(pushes(start_ns, end_ns), client.push, options["threads"], stop, tally.add)
         self._report(tally, time.monotonic() - started, client.url, stop.is_set() and not options["follow"])
 
     def _client(self, options: dict[str, Any], stop: threading.Event) -> PushClient:
@@ -90,34 +97,21 @@ class Command(BaseCommand):
             raise CommandError(f"{client.url} does not accept pushes ({why}); start it with: make up or phlareweb up")
         return client
 
-    def _fill(self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally) -> int:
-        """Push the historical profiles, and return the end of the pushed range."""
-        now_ns = time.time_ns()
-        start_ns = now_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * NS_PER_SECOND
-        pushes = list(schedule(load_recordings(), start_ns, now_ns, options["interval"]))
+    def _fill(
+        self, client: PushClient, pushes: list[Push], threads: int, stop: threading.Event, tally: PushTally
+    ) -> None:
+        """Push the history. Progress goes to stderr: a bar on a terminal, otherwise a line for each tenth."""
+        print(f"pushing {len(pushes)} recorded profiles to {client.url}", file=sys.stderr)
+        numbers, tenths = count(1), {len(pushes) * tenth // 10 for tenth in range(1, 11)}
         with tqdm(total=len(pushes), unit=" profiles", file=sys.stderr, disable=None) as bar:
 
             def on_done(push: Push, result: DemoPushResult) -> None:
                 tally.add(push, result)
                 bar.update()
+                if bar.disable and (done := next(numbers)) in tenths:
+                    print(f"  {done} of {len(pushes)}", file=sys.stderr)
 
-            send_all(pushes, client.push, options["threads"], stop, on_done)
-        return now_ns
-
-    def _follow(
-        self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally, start_ns: int
-    ) -> int:
-        """Wait, then push the profiles that became due since ``start_ns``. Return the end of the pushed range."""
-        stop.wait(max(options["interval"] / len(STREAMS), 0.5))
-        now_ns = time.time_ns()
-        send_all(
-            schedule(load_recordings(), start_ns, now_ns, options["interval"]),
-            client.push,
-            options["threads"],
-            stop,
-            tally.add,
-        )
-        return now_ns
+            send_all(pushes, client.push, threads, stop, on_done)
 
     def _report(self, tally: PushTally, seconds: float, url: str, interrupted: bool) -> None:
         """Print a summary. Exits with 130 if interrupted, and with 1 if any profile was not stored."""

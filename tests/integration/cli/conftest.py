@@ -12,12 +12,11 @@ from typing import Any
 
 import pytest
 
-from ingest.demo.schedule import ROLLOUT_SECONDS
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 
-#: Whenever the tests run, each version of the checkout has run for at least half a rollout period.
-HOURS = 1.5 * ROLLOUT_SECONDS / 3600
+#: Each version of the checkout runs for half of this time.
+HOURS = 0.5
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
 

@@ -39,8 +39,9 @@ def test_top_per_call_lists_routes_and_divides_functions(phlare: Run) -> None:
     parcels = '{service_name="tracking", route="/parcels/{number}"}'
     ended = phlare("top", "--per-call", parcels)
     _, row, _, headline, *_ = ended.stdout.splitlines()
-    _, cpu, unit, _, _, queries, route, *_ = row.split()
-    assert (route, float(queries)) == ("/parcels/{number}", pytest.approx(1, abs=0.02)), ended.stdout + ended.stderr
+    _, cpu, unit, _, _, queries, method, route, *_ = row.split()
+    assert (method, route) == ("GET", "/parcels/{number}"), ended.stdout + ended.stderr
+    assert float(queries) == pytest.approx(1, abs=0.02)
     assert headline.split()[1:4] == [unit, "per", "call"]
     assert float(headline.split()[0]) == pytest.approx(float(cpu), rel=0.01)
     uncounted = phlare("top", "--per-call", CHECKOUT)

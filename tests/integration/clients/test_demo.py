@@ -67,10 +67,11 @@ def test_a_second_run_stores_nothing_new(cluster: Cluster) -> None:
     until_ms = time.time_ns() // 1_000_000 - 60_000
     before = merged(cluster, until_ms)
 
-    second = demo(url_of(cluster), *RANGE)
+    second = demo(url_of(cluster), *RANGE, "--hours", "0.15")  # on its own, it would put the releases later
 
     assert (first.returncode, second.returncode) == (0, 0), first.stdout + first.stderr + second.stdout + second.stderr
     assert stored_count(first.stdout) > 100
+    assert f"{stored_count(first.stdout)} of {stored_count(first.stdout)}" in first.stderr
     assert merged(cluster, until_ms) == before
     assert before[1] > 0
 

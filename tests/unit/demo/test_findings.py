@@ -1,8 +1,7 @@
-"""The demo follows the clock, and its home page has a per-request regression and a stall whenever it is run."""
+"""The demo's load follows the clock, but its home page has the same findings whenever it is run."""
 
 from __future__ import annotations
 
-import re
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -19,32 +18,32 @@ from tests.support.promql.scripts import LoadedSeries
 from tests.support.reading.demo_sources import demo_hour
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT
 
-TRACKING = [one for one in STREAMS if one.version_prefix]
-#: The line that loads the parcels of one row, by route.
-LAZY_LOADS = {"/orders": "app.py:63", "/depots": "app.py:74"}
+TRACKING = [one for one in STREAMS if "fastapi_2.4.0" in one.kinds]
+#: What the finding about each route says, and the line that it links to.
+REGRESSIONS = {
+    "/orders": ("21 queries", "app.py:78"),
+    "/quote": ("waits in fetch_price", "app.py:100"),
+    "/returns": ("KeyError", "app.py:110"),
+}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 9))
-def test_the_route_its_queries_and_the_blocking_call_are_named(minute: int) -> None:
+def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = demo_hour(now_ms, TRACKING).querier()
     comparer = PerCallComparer(querier, CallCounts(querier, lambda _: LoadedSeries(), lambda _: Limits()))
     releases = Releases(querier, None)  # type: ignore[arg-type]
 
     known = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {})
-    [release] = (one for one in known.values() if not one.is_waiting)
-    assert release.finding is not None
+    [release] = known.values()
     assert not release.is_withdrawn
-    found = re.match(
-        r"tracking got slower: (\S+) takes \S+ ms of CPU per request since 2\.\d+, was \S+\. "
-        r"It runs 21 queries, was 2, from (app\.py:\d+)\.",
-        release.finding.text,
-    )
-    assert found is not None, release.finding.text
-    assert LAZY_LOADS[found[1]] == found[2]
-    link = parse_qs(urlsplit(release.finding.path).query)
-    assert link["line"][0].endswith(found[2])
+    links = [parse_qs(urlsplit(finding.path).query) for finding in release.findings]
+    assert sorted(link["route"][0] for link in links) == sorted(REGRESSIONS)
+    for finding, link in zip(release.findings, links, strict=True):
+        text, line = REGRESSIONS[link["route"][0]]
+        assert text in finding.text
+        assert link["line"][0].endswith(line)
 
     [stall] = StallCheck(querier, TENANT, "version", [CPU_TIME], now_ms).findings()
-    assert "fetch_carrier_label (app.py:89) in /label causes 100 %" in stall.text
+    assert "fetch_carrier_label (app.py:119) in GET /label causes 100 %" in stall.text

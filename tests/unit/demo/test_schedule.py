@@ -8,8 +8,7 @@ from collections import defaultdict
 import pytest
 
 from ingest.demo.library import load_recordings
-from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, schedule
-from ingest.profiles.calls import COUNT_NAMES
+from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, release_time, schedule
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_SECOND
@@ -18,10 +17,11 @@ RECORDINGS = load_recordings()
 END_NS = 1_795_215_000_123_456_789
 START_NS = END_NS - 58 * 60 * NS_PER_SECOND
 INTERVAL_SECONDS = 15
+RELEASE_NS = release_time(START_NS, END_NS)
 
 
 def pushes(start_ns: int = START_NS, end_ns: int = END_NS) -> list[Push]:
-    return list(schedule(RECORDINGS, start_ns, end_ns, INTERVAL_SECONDS))
+    return list(schedule(RECORDINGS, start_ns, end_ns, INTERVAL_SECONDS, RELEASE_NS))
 
 
 def test_every_time_lies_in_the_range_and_the_oldest_come_first() -> None:
@@ -37,7 +37,8 @@ def test_every_stream_pushes_once_per_interval() -> None:
     for push in pushes():
         by_series[tuple(pair for pair in push.labels if pair[0] != "version")].append(push.time_ns)
 
-    assert len([one for one in by_series if dict(one)["__name__"] not in COUNT_NAMES]) == len(STREAMS)
+    one_interval = pushes(END_NS - INTERVAL_SECONDS * NS_PER_SECOND)
+    assert len([push for push in one_interval if not push.recording.sent_with]) == len(STREAMS)
     for times in by_series.values():
         assert {later - earlier for earlier, later in itertools.pairwise(times)} == {INTERVAL_SECONDS * NS_PER_SECOND}
 
@@ -60,13 +61,14 @@ def test_adjacent_ranges_neither_skip_nor_repeat_pushes(cut_ns: int) -> None:
     assert [*pushes(START_NS, cut_ns), *pushes(cut_ns, END_NS)] == pushes()
 
 
-def test_both_versions_of_the_checkout_are_in_any_hour() -> None:
-    for shift in range(0, 7200, 300):
-        seen = {
-            dict(push.labels).get("version")
-            for push in pushes(START_NS + shift * NS_PER_SECOND, END_NS + shift * NS_PER_SECOND)
-        }
-        assert {"1.4.0", "1.5.0"} <= seen
+@pytest.mark.parametrize("minutes", [4, 58, 180])
+def test_a_history_of_any_length_has_one_rollout_of_each_python_service(minutes: int) -> None:
+    start_ns = END_NS - minutes * 60 * NS_PER_SECOND
+    history = [dict(one.labels) for one in schedule(RECORDINGS, start_ns, END_NS, 60, release_time(start_ns, END_NS))]
+
+    for service, expected in (("checkout", ["1.4.0", "1.5.0"]), ("tracking", ["2.3.0", "2.4.0"])):
+        versions = [one["version"] for one in history if (one["service_name"], one["region"]) == (service, "eu-west")]
+        assert [version for version, _ in itertools.groupby(versions)] == expected
 
 
 def test_the_load_rises_and_falls_over_the_day_of_the_shop() -> None:

@@ -1,4 +1,4 @@
-"""The demo's releases follow the clock: its report names the regression at whatever minute somebody tries it."""
+"""The demo's load follows the clock: its report names the regression at any minute."""
 
 from __future__ import annotations
 

@@ -1,24 +1,27 @@
-"""The parcel tracking of a web shop, as a program to be profiled: FastAPI and SQLAlchemy.
+"""The parcel tracking of a web shop, as a program to be profiled: FastAPI, SQLAlchemy and PostgreSQL.
 
-The route that ``N_PLUS_ONE`` names (``orders`` or ``depots``) loads its parcels lazily, with one query per row.
-``/label`` blocks the event loop.
+This is release 2.3.0, in which ``/label`` blocks the event loop. ``2.4.0.patch`` adds three regressions.
 
-    N_PLUS_ONE=orders phlare run -- uvicorn app:app
+    DATABASE_URL=postgresql+psycopg://... phlare run -- uvicorn app:app
 """
 
 from __future__ import annotations
 
+import asyncio
+import hashlib
 import os
-import tempfile
+import random
 import time
 from collections import Counter
 
 from fastapi import FastAPI
-from sqlalchemy import ForeignKey, create_engine, select
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, lazyload, mapped_column, relationship, selectinload
+from sqlalchemy import ForeignKey, create_engine, insert, select
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship, selectinload
 
-ORDERS, DEPOTS, PAGE = 200, 100, 20
+ORDERS, DEPOTS, PARCELS, PAGE = 15_000, 10_000, 30_000, 20
 STATES = ("packed", "in transit", "delivered")
+CARRIERS = {"post": 490, "express": 990, "freight": 1490}
+RETURN_FEES = {"damaged": 0, "too small": 290}
 
 
 class Base(DeclarativeBase):
@@ -28,7 +31,7 @@ class Base(DeclarativeBase):
 class Parcel(Base):
     __tablename__ = "parcels"
     id: Mapped[int] = mapped_column(primary_key=True)
-    order_id: Mapped[int] = mapped_column(ForeignKey("orders.id"), index=True)
+    order_id: Mapped[int] = mapped_column(ForeignKey("orders.id"))
     depot_id: Mapped[int] = mapped_column(ForeignKey("depots.id"), index=True)
     state: Mapped[str]
 
@@ -45,18 +48,30 @@ class Depot(Base):
     parcels: Mapped[list[Parcel]] = relationship()
 
 
-folder = tempfile.TemporaryDirectory()
-engine = create_engine(f"sqlite:///{folder.name}/tracking.db")
+engine = create_engine(os.environ["DATABASE_URL"])
 app = FastAPI()
-load_order_parcels = lazyload if os.environ["N_PLUS_ONE"] == "orders" else selectinload
-load_depot_parcels = lazyload if os.environ["N_PLUS_ONE"] == "depots" else selectinload
 
 
 @app.get("/orders")
-def list_orders() -> dict[int, list[str]]:
+def list_orders(expired: bool = False) -> dict[str, list[str]]:
+    check_login(expired)
     with Session(engine) as session:
-        orders = session.scalars(select(Order).options(load_order_parcels(Order.parcels)).limit(PAGE))
-        return {order.id: parcel_states(order) for order in orders}
+        orders = session.scalars(select(Order).options(selectinload(Order.parcels)).limit(PAGE)).all()
+        return {tracking_code(order): parcel_states(order) for order in orders}
+
+
+def check_login(expired: bool) -> None:
+    time.sleep(random.uniform(0.006, 0.014))  # stands for the account service
+    if expired:
+        renew_token()
+
+
+def renew_token() -> None:
+    time.sleep(random.uniform(0.2, 0.3))  # stands for the identity provider
+
+
+def tracking_code(order: Order) -> str:
+    return hashlib.pbkdf2_hmac("sha256", b"%d" % order.id, b"shop", 600).hex()[:12]
 
 
 def parcel_states(order: Order) -> list[str]:
@@ -66,18 +81,33 @@ def parcel_states(order: Order) -> list[str]:
 @app.get("/depots")
 def list_depots() -> dict[int, dict[str, int]]:
     with Session(engine) as session:
-        depots = session.scalars(select(Depot).options(load_depot_parcels(Depot.parcels)).limit(PAGE))
-        return {depot.id: count_stock(depot) for depot in depots}
-
-
-def count_stock(depot: Depot) -> dict[str, int]:
-    return Counter(parcel.state for parcel in depot.parcels)
+        depots = session.scalars(select(Depot).options(selectinload(Depot.parcels)).limit(PAGE)).all()
+        return {depot.id: Counter(parcel.state for parcel in depot.parcels) for depot in depots}
 
 
 @app.get("/parcels/{number}")
 def show_parcel(number: int) -> str:
     with Session(engine) as session:
         return session.get_one(Parcel, number).state
+
+
+@app.get("/quote")
+async def quote() -> int:
+    return await fetch_price("post")
+
+
+async def fetch_price(carrier: str) -> int:
+    await asyncio.sleep(random.uniform(0.06, 0.1))  # stands for the carrier's API
+    return CARRIERS[carrier]
+
+
+@app.post("/returns")
+def create_return(number: int, reason: str) -> tuple[str, int]:
+    return show_parcel(number), return_fee(reason)
+
+
+def return_fee(reason: str) -> int:
+    return RETURN_FEES.get(reason, 490)
 
 
 @app.get("/label")
@@ -90,7 +120,13 @@ def fetch_carrier_label() -> str:
     return "label"
 
 
+Base.metadata.drop_all(engine)
 Base.metadata.create_all(engine)
-with Session(engine) as setup, setup.begin():
-    setup.add_all([*(Order(id=number) for number in range(ORDERS)), *(Depot(id=number) for number in range(DEPOTS))])
-    setup.add_all(Parcel(id=n, order_id=n % ORDERS, depot_id=n % DEPOTS, state=STATES[n % 3]) for n in range(400))
+with engine.begin() as setup:
+    setup.execute(insert(Order), [{"id": n} for n in range(ORDERS)])
+    setup.execute(insert(Depot), [{"id": n} for n in range(DEPOTS)])
+    setup.execute(
+        insert(Parcel),
+        [{"order_id": n % ORDERS, "depot_id": n % DEPOTS, "state": STATES[n % 3]} for n in range(PARCELS)],
+    )
+    setup.exec_driver_sql("ANALYZE")
