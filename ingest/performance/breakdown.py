@@ -20,6 +20,8 @@ NOT_SAMPLED: Final = CallSite("[not sampled]", "", 0)
 OVERLAP: Final = CallSite("[overlap]", "", 0)
 #: If the wall samples exceed the duration by this factor, they count some time twice.
 _COUNTED_TWICE: Final = 1.2
+#: About ten wall samples at the default rate.
+_ENOUGH_SAMPLED_NS: Final = 500_000_000
 
 
 def split_duration(
@@ -42,6 +44,18 @@ def split_duration(
         outside = _at_most(outside, budget - _total(own))
     waiting = _at_most([*own, *outside], budget)
     return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
+
+
+def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:
+    """Let the calls that have samples stand for those that ended between two samples, if there are enough samples.
+
+    ``wall`` is in nanoseconds per call.
+    """
+    sampled = [one for one in wall if one.leaf != NOT_SAMPLED]
+    if _total(sampled) * calls < _ENOUGH_SAMPLED_NS:
+        return list(wall)
+    factor = _total(wall) / _total(sampled)
+    return [one.times(factor) for one in sampled]
 
 
 def sampled_sql(wall: Iterable[StackCost]) -> list[StackCost]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.performance.breakdown import sampled_sql, split_duration
+from ingest.performance.breakdown import extrapolated, sampled_sql, split_duration
 from ingest.performance.reader import PageReader
 from ingest.performance.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
 from ingest.profiles.calls import (
@@ -55,7 +55,7 @@ def read_exemplars(reader: PageReader, sel: Selection, least_ns: float) -> CallB
     calls = int(read(SAMPLED_CALLS).node_self.sum())
     if not calls:
         return CallBreakdown(0, [])
-    wall = stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls)
+    wall = extrapolated(stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls), calls)
     cpu = stack_costs(read(SAMPLED_CPU), CostKind.CPU, calls)
     return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
 

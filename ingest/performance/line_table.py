@@ -147,7 +147,8 @@ def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: b
 
 def _lines(costs: Sequence[StackCost], own_only: bool) -> list[LineCosts]:
     def site_of(one: StackCost) -> CallSite:
-        is_remainder = one.line == NO_SITE and one.leaf in (NOT_SAMPLED, OVERLAP)
+        # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
+        is_remainder = one.line == NO_SITE and not one.leaf.file and one.leaf.function.startswith("[")
         return one.line if own_only and not is_remainder else one.leaf
 
     noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction

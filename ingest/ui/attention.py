@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from django.conf import settings
@@ -21,6 +20,7 @@ from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
+from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import fleet_page
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
@@ -66,6 +66,9 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
     return {
         "findings": [_shown(one, tenant, now_ms) for one in found.findings],
         "aside": [_shown(one, tenant, now_ms) for one in found.aside],
+        "waiting": [
+            (one.text, with_tenant(reverse("service", query={"service": one.service}), tenant)) for one in found.waiting
+        ],
         "unknown": found.unknown,
         "has_profiles": found.has_profiles,
         "metrics_address": with_tenant(reverse("graph"), tenant) if found.has_only_metrics else "",
@@ -105,12 +108,13 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
             return path
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
-    since = datetime.fromtimestamp(one.since_ms / 1000, UTC)
+    kind = "failing" if one.is_failing else _NAMES[one.kind]
+    since = as_datetime(one.since_ms)
     return {
         "id": one.id,
-        "kind": _NAMES[one.kind],
+        "kind": kind,
         "text": one.text,
-        "badge": "silenced" if one.level == "silenced" else one.severity or _NAMES[one.kind],
+        "badge": "silenced" if one.level == "silenced" else one.severity or kind,
         "level": one.level,
         "details": one.details,
         "advice": one.advice,

@@ -112,7 +112,7 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
 def _failures(
     page: FleetPage, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
 ) -> list[dict[str, Any]]:
-    """List the most frequent failures by exception and line."""
+    """List the most frequent failures by exception and line. The line in the URL comes first."""
     costs = stack_costs(page.reader.stacks(sel, FAILURES), CostKind.OTHER)
     old = stack_costs(page.reader.stacks(before, FAILURES), CostKind.OTHER) if before and earlier.failures else []
     known = {(one.leaf.function, one.line.function) for one in old}
@@ -132,9 +132,10 @@ def _failures(
                 "callers": line.callers,
                 "source": excerpt(line),
                 "may_have_source": line.site.file.endswith(".py"),
+                "is_wanted": line.is_at(page.given.get("line", "")),
                 "count": shown_number(count),
                 "share": shown_share(count, stats.histogram.calls),
                 "is_new": earlier.failure_rate is not None and (one.leaf.function, one.line.function) not in known,
             }
         )
-    return rows
+    return sorted(rows, key=lambda row: not row["is_wanted"])

@@ -14,9 +14,10 @@ from ingest.ui.releases import handler_verdicts
 from ingest.ui.service_scope import ServiceScope
 
 
-def endpoint_rows(scope: ServiceScope) -> list[dict[str, Any]]:
+def endpoint_rows(scope: ServiceScope, with_verdicts: bool = False) -> list[dict[str, Any]]:
     """Return the routes and tasks of the release, by total duration."""
-    now, verdicts = _by_handler(scope, scope.now), handler_verdicts(scope)
+    now = _by_handler(scope, scope.now)
+    verdicts = handler_verdicts(scope, now) if with_verdicts else {}
     durations = [one.duration_ns for one in now.values()]
     total_ns, most_ns = sum(durations), max(durations, default=0)
     return [

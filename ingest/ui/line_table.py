@@ -25,7 +25,7 @@ _NAMED_ROWS: Final = {
     OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
     OTHER_LINES: ("Smaller lines", ""),
 }
-_KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: ""}
+_KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
 _MOST_LEAVES, _MOST_CALLERS, _CONTEXT_LINES = 5, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
@@ -52,8 +52,11 @@ class LineTable:
         if not any(row.now.costs for row in rows):
             return {}
         totals = [sum(row[side].total for row in rows) for side in (0, 1)]
-        least = _NOTABLE_SHARE * max(totals) if before else math.inf
-        opened = max(rows, key=lambda row: (row.now.is_at(wanted), max(0, _notable_change(row, least))))
+        unsampled = sum(abs(row.now.total - row.before.total) for row in rows if row.now.site == NOT_SAMPLED)
+        least = _NOTABLE_SHARE * max(totals) + unsampled if before else math.inf
+        named = [row for row in rows if row.now.is_at(wanted)]
+        named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
+        opened = max(named or rows, key=lambda row: max(0, _notable_change(row, least)))
         most = max(row.now.total for row in rows)
         parts = {kind: sum(row.now.part(kind) for row in rows) for kind in _KIND_NAMES}
         return {
@@ -110,7 +113,7 @@ class LineTable:
     def _parts(self, parts: Mapping[CostKind, float]) -> list[tuple[str, str, str]]:
         """Return the kind, name and value of each part, largest first."""
         ranked = sorted(parts.items(), key=lambda item: -item[1])
-        return [(kind, _KIND_NAMES[kind], self.shown(value)) for kind, value in ranked if value and _KIND_NAMES[kind]]
+        return [(kind, _KIND_NAMES[kind], self.shown(value)) for kind, value in ranked if value > 0]
 
     def _change(self, now: float, before: float) -> str:
         return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))

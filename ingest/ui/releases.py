@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from ingest.attention.findings import difference
-from ingest.profiles.calls import Handler
-from ingest.releases.analysis.call_changes import HandlerChange
+from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.releases.analysis.call_changes import HandlerChange, Measure
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ComparisonVerdict
-from ingest.releases.analysis.summary import caveat, sentence
+from ingest.releases.analysis.summary import caveat, further_causes, summary_lines
 from ingest.releases.notification import SMALLEST_CHANGE
-from ingest.ui.figures import as_datetime, call_figures, shown_share
+from ingest.ui.figures import as_datetime, call_figures, shown_duration, shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_comparer
 
@@ -24,6 +26,15 @@ _VERDICTS: Final = {
     ComparisonVerdict.EQUAL: "no significant change",
     ComparisonVerdict.UNSURE: "too little data",
 }
+#: For each measure, most telling first: its field of ``MeanCall``, its format, and the words after it.
+_DIFFERENCES: Final[dict[Measure, tuple[str, Callable[[float], str], str]]] = {
+    Measure.FAILURES: ("failure_rate", shown_share, " failed"),
+    Measure.QUERIES: ("queries", shown_number, " queries"),
+    Measure.DURATION: ("duration_ns", shown_duration, ""),
+    Measure.SQL_TIME: ("sql_ns", shown_duration, " SQL"),
+    Measure.CPU: ("cpu_ns", shown_duration, " CPU"),
+}
+_MOST_DIFFERENCES: Final = 2
 
 
 def releases_tab(scope: ServiceScope) -> dict[str, Any]:
@@ -49,8 +60,8 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     return context | {
         "comparison": found,
         "verdict": _VERDICTS[found.verdict],
-        "summary": "" if found.handlers else sentence(found, service.main_type, SMALLEST_CHANGE),
-        "caveat": found.why_unsure or caveat(found),
+        "summary": summary_lines(found, service.main_type, SMALLEST_CHANGE)[len(found.handlers or ()) :],
+        "caveat": f"{found.why_unsure} {caveat(found)}".strip(),
         "changes": [_change(scope, one) for one in found.handlers or ()],
         "functions": [
             {
@@ -59,27 +70,40 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
                 "now": shown_share(one.right_share),
                 "address": page.link("/diff", {**sides, "fn": one.function}),
             }
-            for one in found.findings
-            if one.is_cause
+            for one in further_causes(found)
         ],
         "diff_address": page.link("/diff", sides),
         "export_address": page.link("/report/diff", {**sides, "type": None, "profile_type": service.main_type.id}),
     }
 
 
-def handler_verdicts(scope: ServiceScope) -> dict[Handler, dict[str, Any]]:
-    """Return the routes and tasks that changed significantly since the baseline."""
-    if scope.before is None:
+def handler_verdicts(scope: ServiceScope, handlers: Iterable[Handler]) -> dict[Handler, dict[str, str]]:
+    """Return the verdict on each of ``handlers`` since the baseline, if there is one."""
+    if scope.before is None or not scope.service.main_type.is_cpu_time:
         return {}
-    found = scope.page.reader.log.value(get_comparer().compare(scope.before, scope.now, SMALLEST_CHANGE))
-    return {one.handler: _change(scope, one) for one in found.handlers or ()}
-
-
-def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, Any]:
-    trend = "worse" if one.is_worse else "better"
-    return {
-        "trend": trend,
-        "brief": trend,
-        "text": describe_handler(one),
-        "address": scope.endpoint(one.handler) if one.handler.name else scope.link(),
+    found = scope.page.reader.log.value(get_comparer().compare_calls(scope.before, scope.now, SMALLEST_CHANGE))
+    tab = scope.link(tab="releases")
+    verdicts = {
+        one.handler: {"brief": "not compared", "text": one.reason, "address": tab} for one in found.not_compared
     }
+    verdicts |= {one.handler: _change(scope, one) for one in found.changes or ()}
+    brief = "not compared" if found.changes is None else "no significant change"
+    usual = verdicts.get(WHOLE_SERVICE, {"brief": brief, "text": found.problem, "address": tab})
+    return {one: verdicts.get(one) or verdicts.get(Handler(one.label, one.name), usual) for one in handlers}
+
+
+def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, str]:
+    change = {"trend": "worse" if one.is_worse else "better", "text": describe_handler(one)}
+    if one.handler == WHOLE_SERVICE:
+        return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
+    line = one.cause and f"{one.cause.site.file}:{one.cause.site.line}"
+    show = "failed" if one.signs.get(Measure.FAILURES, 0) > 0 else ""
+    brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MOST_DIFFERENCES))
+    return change | {"brief": brief, "address": scope.endpoint(one.handler, line=line, show=show)}
+
+
+def _differences(one: HandlerChange) -> Iterator[str]:
+    for measure, (field, shown, suffix) in _DIFFERENCES.items():
+        if measure in one.signs:
+            change = (getattr(one.right, field) or 0) - (getattr(one.left, field) or 0)
+            yield f"{sign_of(change)}{shown(abs(change))}{suffix}"

@@ -11,6 +11,7 @@ from django.views.decorators.http import require_safe
 
 from ingest.performance.activity import read_activity
 from ingest.performance.line_queries import read_heap, read_queries, read_shares
+from ingest.performance.stack_costs import CostKind, stack_costs
 from ingest.performance.timelines import read_call_timeline, read_gauge_timeline
 from ingest.profiles.calls import CALL_DURATION, QUERIES, QUERY_DURATION
 from ingest.text.units import quantity
@@ -59,6 +60,8 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 def _overview(scope: ServiceScope) -> dict[str, Any]:
     """List the endpoints or, for a service whose profiler times no calls, the most expensive lines."""
     reader, kind, stats = scope.page.reader, scope.service.main_type, scope.service.stats(scope.release)
+    if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
+        return {"endpoints": endpoint_rows(scope, with_verdicts=True)}
     context = {
         "charts": [*_charts(scope), *_memory_chart(scope)],
         "has_calls": bool(stats.calls),
@@ -111,19 +114,19 @@ def _queries(scope: ServiceScope) -> dict[str, Any]:
 
 def _memory(scope: ServiceScope) -> dict[str, Any]:
     """Show the lines that hold memory at the end of the release's period, beside an early point of that period."""
-    service, charts = scope.service, scope.charts()
+    reader, service, charts = scope.page.reader, scope.service, scope.charts()
     context: dict[str, Any] = {"charts": list(_memory_chart(scope))}
     heap = service.types.heap
-    activity = heap and read_activity(scope.page.reader, replace(scope.now, profile_type=heap), [service.name])
+    activity = heap and read_activity(reader, replace(scope.now, profile_type=heap), [service.name])
     if not (heap and activity):
         return context
     steps = [step for step, _ in activity[service.name].totals()]
-    # In the last step, a process that has stopped may already be gone. A single profile is valid beyond its step.
-    first_ms, last_ms = min(steps[0][1], scope.now.end_ms), max(min(steps[0][1], scope.now.end_ms), steps[-1][0])
-    if service.memory is not None and scope.release == service.current.value:
-        last_ms = scope.now.end_ms
-    times = last_ms, first_ms + round(_WARM_UP * (last_ms - first_ms))
-    now, before = (read_heap(scope.page.reader, scope.now, heap, at_ms) for at_ms in times)
-    titles = (charts.time(times[0]), charts.time(times[1])) if charts else ("In use", "")
-    table = LineTable(scope, scope.now, heap, shown_bytes, titles)
-    return context | {"table": table.of(now, before if charts and last_ms > first_ms else [])}
+    # Only between the first and the last step is the release certain to have run.
+    is_running = service.memory is not None and scope.release == service.current.value
+    first_ms, last_ms = steps[0][1], scope.now.end_ms if is_running else steps[-1][0]
+    if charts and first_ms < last_ms and (now := read_heap(reader, scope.now, heap, last_ms)):
+        early_ms = first_ms + round(_WARM_UP * (last_ms - first_ms))
+        titles, before = (charts.time(last_ms), charts.time(early_ms)), read_heap(reader, scope.now, heap, early_ms)
+    else:
+        titles, now, before = ("Average", ""), stack_costs(reader.stacks(scope.now, heap), CostKind.OTHER), []
+    return context | {"table": LineTable(scope, scope.now, heap, shown_bytes, titles).of(now, before)}

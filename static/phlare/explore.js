@@ -413,7 +413,6 @@ function choose(select, value) {
 function controls() {
   const { values } = state;
   listTypes($('type'), byPreference(typesOf(services.types, values.query)), values.type);
-  $('type-id').textContent = values.type;
   $('query-text').value = values.query;
   choose($('group'), values.group);
   $('chart-kind').value = values.chart;

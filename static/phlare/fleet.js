@@ -32,6 +32,15 @@ function refresh() {
   getJson('/api/v1/whoami').then(() => location.reload(), () => {});
 }
 
+/** Fill in the verdicts of a service's endpoints. If that fails, the cells keep their links to the Releases tab. */
+async function loadVerdicts() {
+  const response = await fetch(link({ verdicts: 1 }));
+  const cellsOf = (page) => [...page.querySelectorAll('#endpoints td.remark')].map((cell) => [cell.parentNode.dataset.text, cell]);
+  const loaded = new Map(cellsOf(new DOMParser().parseFromString(await response.text(), 'text/html')));
+  for (const [name, cell] of cellsOf(document)) cell.replaceWith(loaded.get(name) ?? cell);
+}
+
+if ($('since')) loadVerdicts().catch(() => {});
 const range = rangeError({ from, until }, serverNow()) ? { from: 'now-1h', until: 'now' } : { from, until };
 new RangePicker($('range'), $('range-panel'), { onrange: (chosen) => location.assign(link(chosen)) }).show(range);
 linkMenu({ ...range, ...(query && { query, type: '', code: given().code === 'all' ? '' : 'own' }) });

@@ -12,7 +12,7 @@ const TITLES = new Map(Object.entries({
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
   'call_durations:calls': 'Duration histogram (count)', 'call_durations:duration': 'Duration histogram (duration)',
   'call_failures:failures': 'Failed calls (count)', 'call_failures:duration': 'Failed calls (duration)',
-  'call_samples:wall': 'Slow and failed calls (wall time)', 'call_samples:cpu': 'Slow and failed calls (CPU)', 'call_samples:calls': 'Slow and failed calls (count)',
+  'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)', 'call_samples:calls': 'Recorded calls (count)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
 }));

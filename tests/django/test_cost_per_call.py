@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import fmean
 from typing import Any
+from urllib.parse import urlencode
 
 import pytest
 from django.test import Client
@@ -84,8 +85,8 @@ def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(
                 fmean(one.route.queries for one in calls)
             )
 
-        for path, change in (("/service", "41 queries"), ("/report", "0 → 41 queries (slower)")):
-            page = Client().get(path, {**RANGE, "service": "shop"}).content.decode()
+        for path, change in (("/service?verdicts=1&", "+41 queries"), ("/report?", "0 → 41 queries (slower)")):
+            page = Client().get(path + urlencode({**RANGE, "service": "shop"})).content.decode()
             assert change in page
             assert "/&lt;b&gt;search" in page
             assert SEARCH.name not in page

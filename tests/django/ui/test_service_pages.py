@@ -132,7 +132,7 @@ def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_prev
             "books → CursorWrapper._execute views.py:12 N+1: 25 queries SQL 60 ms CPU 10 ms 70 ms 1.4: 5 ms +65 ms",
             "books → readinto views.py:14 waiting 40 ms 1.4: 20 ms +20 ms",
             "Framework and libraries CPU 5 ms 1.4: 5 ms",
-            "Not sampled 5 ms 1.4: \N{EN DASH} +5 ms",
+            "Not sampled unknown 5 ms 1.4: \N{EN DASH} +5 ms",
         ]
     assert f"{STATEMENT} 25 in 60 ms" in open_row(html)
     assert "phlare run --source" in open_row(html)

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from ingest.performance.breakdown import OVERLAP, split_duration
+from ingest.performance.breakdown import NOT_SAMPLED, OVERLAP, extrapolated, split_duration
 from ingest.performance.line_table import line_rows
 from ingest.performance.stack_costs import CostKind, StackCost
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
@@ -33,6 +33,12 @@ def test_both_columns_add_up_to_their_durations_and_only_overlap_is_negative(own
         assert all(one.value >= 0 or one.leaf == OVERLAP for one in now)
         rows = line_rows(now, before, own_only)
         assert [sum(row[side].total for row in rows) for side in (0, 1)] == pytest.approx(durations)
+
+
+@pytest.mark.parametrize(("calls", "values"), [(100, [30e6]), (3, [20e6, 10e6])])
+def test_calls_without_samples_are_extrapolated_only_from_enough_others(calls: int, values: list[float]) -> None:
+    wall = [StackCost(LINES[1], LINES[1], CostKind.WAIT, 20e6), StackCost(NO_SITE, NOT_SAMPLED, CostKind.WAIT, 10e6)]
+    assert [one.value for one in extrapolated(wall, calls)] == values
 
 
 def test_concurrent_waits_share_the_duration() -> None:
