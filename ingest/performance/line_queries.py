@@ -24,6 +24,7 @@ from ingest.profiles.calls import (
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.querier.types import Selection
+from ingest.releases.calls.statistics import CallStats
 
 
 class CallBreakdown(NamedTuple):
@@ -33,15 +34,16 @@ class CallBreakdown(NamedTuple):
     costs: list[StackCost]
 
 
-def read_breakdown(reader: PageReader, sel: Selection) -> CallBreakdown:
-    """Split the mean duration of all selected calls."""
-    # The counts are read like the stacks, because roll-ups also count calls whose stacks have been deleted.
-    calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
+def read_breakdown(reader: PageReader, sel: Selection, stats: CallStats) -> CallBreakdown:
+    """Split the mean duration of all selected calls, whose totals are ``stats``."""
+    calls, duration_ns = stats.calls, stats.duration_ns
+    if reader.log.result(None).sources.resolution_ms:  # roll-ups have counted calls whose stacks are deleted
+        calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
     if not calls:
         return CallBreakdown(0, [])
     wall = stack_costs(reader.stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.stacks(sel, CPU_TIME), CostKind.CPU, calls)
-    sql, queries = read_queries(reader, sel, calls)
+    sql, queries = read_queries(reader, sel, calls) if stats.queries else ([], [])
     return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries])
 
 

@@ -48,6 +48,11 @@ class PageReader:
         return self.log.value(read_call_stats(self.querier, sel, by, by_handler, step_ms))
 
 
+def release_of(key: StatsKey) -> str:
+    """Return the release of totals that are grouped by :attr:`PageReader.by_release`."""
+    return "".join(key.values[1:])
+
+
 def narrowed(sel: Selection, *matchers: Matcher) -> Selection:
     """Add matchers to a selection."""
     return replace(sel, matchers=tuple(dict.fromkeys((*sel.matchers, *matchers))))

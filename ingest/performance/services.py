@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ingest.performance.activity import ServiceActivity, read_activity, step_of
-from ingest.performance.reader import PageReader, including
-from ingest.profiles.calls import CALLS, COUNT_NAMES
+from ingest.performance.reader import PageReader, including, release_of
+from ingest.profiles.calls import CALLS, COUNT_NAMES, Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.querier.types import QueryRejectedError, Selection
@@ -65,11 +65,17 @@ class ServiceSummary:
     end_ms: int
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
-    by_release: Mapping[str, CallStats] = field(default_factory=dict)
+    #: By release and handler. The handler is None for work outside calls, and if calls were not read by handler.
+    totals: Mapping[tuple[str, Handler | None], CallStats] = field(default_factory=dict)
 
     def stats(self, release: str) -> CallStats:
-        """Return the totals of a release, or of all releases if ``release`` is empty."""
-        return sum((one for name, one in self.by_release.items() if release in ("", name)), CallStats())
+        """Return the totals of a release's calls, or of all calls if ``release`` is empty."""
+        return sum((one for (name, _), one in self.totals.items() if one.calls and release in ("", name)), CallStats())
+
+    def handlers(self, release: str) -> dict[Handler, CallStats]:
+        """Return the totals of each route and task that has calls in a release."""
+        pairs = ((handler, one) for (name, handler), one in self.totals.items() if name == release and one.calls)
+        return {handler: one for handler, one in pairs if handler is not None}
 
     @property
     def deployments(self) -> list[tuple[int, str]]:
@@ -97,13 +103,9 @@ class ServiceSummary:
 
 
 def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
-    """Return the services that have profiles in a selection, sorted by name."""
+    """Return the services that have profiles in a selection, sorted by name, without their calls."""
     types = _read_types(reader, sel)
     memory = dict(_read_memory(reader, sel, types))
-    stats: dict[str, dict[str, CallStats]] = defaultdict(dict)
-    if any(CALLS in one.every for one in types.values()):
-        for key, one in reader.stats(sel, reader.by_release).items():
-            stats[key.values[0]]["".join(key.values[1:])] = one
     found: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: one.main for name, one in types.items()}).items():
         typed = replace(sel, profile_type=kind)
@@ -125,9 +127,19 @@ def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
                 end_ms=sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1),
                 has_stopped=is_quiet and not is_idle,
                 memory=memory.get(name),
-                by_release=stats[name],
             )
     return [found[name] for name in sorted(found)]
+
+
+def with_calls(
+    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
+) -> list[ServiceSummary]:
+    """Add the totals of their calls to services. Only with ``by_handler`` are queries outside calls left out."""
+    totals: dict[str, dict[tuple[str, Handler | None], CallStats]] = defaultdict(dict)
+    if any(CALLS in one.types.every for one in services):
+        for key, one in reader.stats(sel, reader.by_release, by_handler).items():
+            totals[key.values[0]][release_of(key), key.handler] = one
+    return [replace(one, totals=totals[one.name]) for one in services]
 
 
 def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, ProfileType]:

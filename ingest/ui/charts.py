@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from ingest.performance.timelines import TimeGrid
+from ingest.performance.timelines import CallTimeline, TimeGrid
+from ingest.profiles.calls import CALLS
 from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
 from ingest.releases.calls.statistics import CallStats
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
@@ -21,6 +22,8 @@ from ingest.ui.figures import as_datetime, shown_duration, shown_number, shown_s
 _HEADROOM: Final = 1.25
 #: A marker is named only if the next named one is this many percent of the width away.
 _NAME_WIDTH: Final = 30
+#: The label of the scale takes up to this many percent of the width. Names that would cover it are at the bottom.
+_SCALE_WIDTH: Final = 42
 _LEAST_BARS, _MOST_BARS = 24, 64
 _TICKS: Final = 5
 
@@ -57,9 +60,9 @@ class TimeCharts:
             ],
         }
 
-    def rate(self, steps: Sequence[CallStats]) -> dict[str, Any]:
+    def rate(self, timeline: CallTimeline) -> dict[str, Any]:
         """Chart the calls per second."""
-        rates = [one.calls * MS_PER_SECOND / self.grid.step_ms for one in steps]
+        rates = [one * MS_PER_SECOND for one in timeline.per_ms(CALLS)]
         return self.chart("Calls per second", {"": rates}, shown_number)
 
     def durations(self, steps: Sequence[CallStats]) -> dict[str, Any]:
@@ -87,7 +90,7 @@ class TimeCharts:
             is_late = x > 100 - _NAME_WIDTH
             if is_named := named_at - x >= _NAME_WIDTH:
                 named_at = x - _NAME_WIDTH * is_late
-            yield {"x": f"{x:.2f}%", "name": name if is_named else "", "is_late": is_late, "is_early": x < _NAME_WIDTH}
+            yield {"x": f"{x:.2f}%", "name": name if is_named else "", "is_late": is_late, "is_early": x < _SCALE_WIDTH}
 
 
 def histogram_chart(now: DurationHistogram, before: DurationHistogram) -> dict[str, Any]:

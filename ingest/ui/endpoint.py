@@ -12,7 +12,7 @@ from ingest.performance.line_queries import read_breakdown, read_exemplars
 from ingest.performance.line_table import LineCosts, SourceIndex
 from ingest.performance.reader import narrowed
 from ingest.performance.stack_costs import CostKind, StackCost, stack_costs
-from ingest.performance.timelines import read_call_timeline
+from ingest.performance.timelines import CallTimeline, TimeGrid
 from ingest.profiles.calls import FAILURES, LABEL_METHOD, SAMPLED_WALL, WALL_TIME, Handler, handler_of
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import NO_SITE
@@ -45,16 +45,17 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     if handler is None or scope is None:
         return context
     sel = narrowed(scope.now, *handler.exact_matchers)
-    stats = _stats(page, sel)
+    timeline = CallTimeline(page.reader, narrowed(scope.whole, *handler.exact_matchers), TimeGrid.of(scope.service))
+    stats = timeline.stats(scope.release)
     context["flame_address"] = scope.explore(sel, WALL_TIME if stats.duration_ns else scope.service.main_type)
     if not (stats.calls and stats.duration_ns):
         return context
-    before, earlier = _baseline(scope, handler)
+    before, earlier = _baseline(scope, handler, timeline)
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
-        steps = read_call_timeline(page.reader, narrowed(scope.whole, *handler.exact_matchers), charts.grid)
-        context["charts"] = [charts.durations(steps), charts.failures(steps) if stats.failures else charts.rate(steps)]
+        second = charts.failures(timeline.steps) if stats.failures else charts.rate(timeline)
+        context["charts"] = [charts.durations(timeline.steps), second]
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
     return context | {
         "figures": [(name, title, figures[name], earlier_figures.get(name)) for name, title in _FIGURES.items()],
@@ -67,31 +68,34 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         "views": [(name, title, scope.endpoint(handler, show=name)) for name, title in _VIEWS.items()],
         "failures": _failures(page, sel, before, stats, earlier) if stats.failures else [],
         "alert_address": page.link("/alerts", alert),
-        **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before)),
+        **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before, stats, earlier)),
     }
 
 
-def _stats(page: FleetPage, sel: Selection) -> CallStats:
-    return sum(page.reader.stats(sel).values(), CallStats())
-
-
-def _baseline(scope: ServiceScope, handler: Handler) -> tuple[Selection | None, CallStats]:
+def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> tuple[Selection | None, CallStats]:
     """Return the handler's calls in the baseline. The profiler of version 0.8 recorded them without a method."""
-    without_method = (*Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
-    if scope.before is not None:
-        for matchers in (handler.exact_matchers, without_method):
-            sel = narrowed(scope.before, *matchers)
-            if (stats := _stats(scope.page, sel)).calls:
-                return sel, stats
-    return None, CallStats()
+    if scope.before is None:
+        return None, CallStats()
+
+    def read(sel: Selection) -> CallStats:
+        return sum(scope.page.reader.stats(sel).values(), CallStats())
+
+    sel = narrowed(scope.before, *handler.exact_matchers)
+    stats = timeline.stats(scope.baseline) if scope.has_baseline_in_range else read(sel)
+    if handler.method and not stats.calls:
+        sel = narrowed(scope.before, *Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
+        stats = read(sel)
+    return sel if stats.calls else None, stats
 
 
-def _table(scope: ServiceScope, sel: Selection, before: Selection | None) -> dict[str, Any]:
-    now = read_breakdown(scope.page.reader, sel)
-    earlier = read_breakdown(scope.page.reader, before).costs if before else []
+def _table(
+    scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
+) -> dict[str, Any]:
+    now = read_breakdown(scope.page.reader, sel, stats)
+    old = read_breakdown(scope.page.reader, before, earlier).costs if before else []
     titles = scope.release or "Per call", scope.baseline
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
-    return {"table": table.of(now.costs, earlier), "table_calls": now.calls}
+    return {"table": table.of(now.costs, old), "table_calls": now.calls}
 
 
 def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallStats) -> dict[str, Any]:
@@ -103,7 +107,7 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
         return {}
     table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, (_VIEWS[outcome], _VIEWS[""]), is_per_call=True)
     return {
-        "table": table.of(found.costs, read_breakdown(scope.page.reader, sel).costs),
+        "table": table.of(found.costs, read_breakdown(scope.page.reader, sel, stats).costs),
         "table_calls": found.calls,
         "exemplars_address": scope.explore(exemplars, SAMPLED_WALL, chart="spans"),
     }

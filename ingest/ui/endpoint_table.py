@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from ingest.performance.services import with_calls
 from ingest.performance.stack_costs import CostKind
 from ingest.profiles.calls import Handler
-from ingest.querier.types import Selection
 from ingest.releases.calls.statistics import CallStats
 from ingest.ui.figures import call_figures, shown_share
 from ingest.ui.line_table import stacked_bar
@@ -16,7 +16,7 @@ from ingest.ui.service_scope import ServiceScope
 
 def endpoint_rows(scope: ServiceScope, with_verdicts: bool = False) -> list[dict[str, Any]]:
     """Return the routes and tasks of the release, by total duration."""
-    now = _by_handler(scope, scope.now)
+    now = scope.service.handlers(scope.release)
     verdicts = handler_verdicts(scope, now) if with_verdicts else {}
     durations = [one.duration_ns for one in now.values()]
     total_ns, most_ns = sum(durations), max(durations, default=0)
@@ -35,10 +35,15 @@ def endpoint_rows(scope: ServiceScope, with_verdicts: bool = False) -> list[dict
 
 def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
     """Return the routes and tasks of the release that run queries, by total SQL time."""
-    before = _by_handler(scope, scope.before) if scope.before else {}
+    earlier = scope.service
+    if scope.before is not None and not scope.has_baseline_in_range:
+        [earlier] = with_calls(scope.page.reader, scope.before, [earlier], by_handler=True)
+    before = earlier.handlers(scope.baseline)
     return [
         {**_row(scope, handler, stats), "before": call_figures(before.get(handler, CallStats()))}
-        for handler, stats in sorted(_by_handler(scope, scope.now).items(), key=lambda item: (-item[1].sql_ns, item[0]))
+        for handler, stats in sorted(
+            scope.service.handlers(scope.release).items(), key=lambda item: (-item[1].sql_ns, item[0])
+        )
         if stats.queries
     ]
 
@@ -50,8 +55,3 @@ def _row(scope: ServiceScope, handler: Handler, stats: CallStats) -> dict[str, A
         "is_hidden": scope.page.hides(handler.title),
         "address": scope.endpoint(handler),
     }
-
-
-def _by_handler(scope: ServiceScope, sel: Selection) -> dict[Handler, CallStats]:
-    stats = scope.page.reader.stats(sel, by_handler=True)
-    return {key.handler: one for key, one in stats.items() if key.handler is not None and one.calls}

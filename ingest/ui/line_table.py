@@ -26,7 +26,7 @@ _NAMED_ROWS: Final = {
     OTHER_LINES: ("Smaller lines", ""),
 }
 _KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
-_MOST_LEAVES, _MOST_CALLERS, _CONTEXT_LINES = 5, 4, 3
+_MOST_LEAVES, _MOST_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
 #: A line that runs this many queries per call is marked as a possible N+1.

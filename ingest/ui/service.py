@@ -11,8 +11,9 @@ from django.views.decorators.http import require_safe
 
 from ingest.performance.activity import read_activity
 from ingest.performance.line_queries import read_heap, read_queries, read_shares
+from ingest.performance.services import with_calls
 from ingest.performance.stack_costs import CostKind, stack_costs
-from ingest.performance.timelines import read_call_timeline, read_gauge_timeline
+from ingest.performance.timelines import CallTimeline, read_points
 from ingest.profiles.calls import CALL_DURATION, QUERIES, QUERY_DURATION
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
@@ -38,6 +39,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     scope = ServiceScope.of(page)
     if scope is None:
         return {}
+    scope = replace(scope, service=with_calls(page.reader, scope.whole, [scope.service], by_handler=True)[0])
     types = scope.service.types
     tabs: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {"overview": _overview, "releases": releases_tab}
     if QUERIES in types.every:
@@ -84,14 +86,15 @@ def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
     charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.stats("")
     if charts is None or kind.is_gauge:
         return
-    steps = read_call_timeline(scope.page.reader, scope.whole, charts.grid)
+    timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid)
+    steps = timeline.steps
     if stats.calls:
-        yield charts.rate(steps)
+        yield charts.rate(timeline)
     if stats.duration_ns:
         yield charts.durations(steps)
     if stats.histogram.calls:
         yield charts.failures(steps)
-    per_ms = [one.cpu_ns / charts.grid.step_ms for one in steps]
+    per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:
         yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]}, shown_cores)
     else:
@@ -102,7 +105,7 @@ def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
 def _memory_chart(scope: ServiceScope) -> Iterator[dict[str, Any]]:
     charts, types = scope.charts(), scope.service.types
     if charts and types.memory:
-        values = read_gauge_timeline(scope.page.reader, scope.whole, types.memory, charts.grid)
+        values = read_points(scope.page.reader, scope.whole, types.memory, charts.grid)
         yield charts.chart("Heap in use" if types.memory == types.heap else "Memory", {"": values}, shown_bytes)
 
 

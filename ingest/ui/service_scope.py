@@ -53,6 +53,11 @@ class ServiceScope:
         """The release that the page is about."""
         return self.page.reader.of_release(self.whole, self.release)
 
+    @property
+    def has_baseline_in_range(self) -> bool:
+        """Whether the baseline ran in the page's own range."""
+        return self.before is not None and self.before.end_ms == self.whole.end_ms
+
     def link(self, path: str = "/service", **parameters: object) -> str:
         """Return the URL of a page about the same service and releases."""
         chosen = {name: self.page.given.get(name) for name in ("service", "release", "baseline")}

@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import numpy as np
 
-from ingest.performance.services import ServiceSummary, read_services
+from ingest.attention.thresholds import RELEASE_MINUTES
+from ingest.performance.services import ServiceSummary, read_services, with_calls
 from ingest.performance.timelines import TimeGrid
+from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_number
 from ingest.ui.fleet import FleetPage
@@ -26,12 +28,14 @@ _ORDERS: Final[dict[str, Callable[[ServiceSummary], float | None]]] = {
 
 def service_table(page: FleetPage) -> dict[str, Any]:
     """Return the context of the table."""
-    found = read_services(page.reader, page.selection)
+    found = with_calls(page.reader, page.selection, read_services(page.reader, page.selection), by_handler=False)
     order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
     order = order if order in _ORDERS else "cores"
     found.sort(key=lambda one: (-(_ORDERS[order](one) or 0), one.name.casefold()))
+    rows = [_row(page, one) for one in found]
     return {
-        "rows": [_row(page, one) for one in found],
+        "rows": rows,
+        "young": [row for row, one in zip(rows, found, strict=True) if _is_young(one)],
         "has_calls": any(one.stats("").calls for one in found),
         "order": order,
         "size": sparklines.VIEW_BOX,
@@ -64,9 +68,16 @@ def _row(page: FleetPage, one: ServiceSummary) -> dict[str, Any]:
         "text": text,
         "is_hidden": page.hides(text),
         "address": page.onward("/service", service=one.name),
+        "release_address": page.onward("/service", service=one.name, tab="releases"),
         "memory_address": page.onward("/service", service=one.name, tab="memory") if one.memory else "",
         "line": "" if one.cores is None else _cpu_line(one),
     }
+
+
+def _is_young(one: ServiceSummary) -> bool:
+    """Return whether the current release has run too briefly for the findings to cover it."""
+    since_ms = one.end_ms - RELEASE_MINUTES * MS_PER_MINUTE
+    return not one.current.rollback and any(at > since_ms and name == one.current.value for at, name in one.deployments)
 
 
 def _cpu_line(one: ServiceSummary) -> str:

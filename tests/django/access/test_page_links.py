@@ -26,7 +26,7 @@ def in_the_bar(client: Client) -> set[str]:
 @pytest.mark.usefixtures("site")
 def test_a_member_has_no_links_to_staff_pages_and_cannot_open_them() -> None:
     client = client_of()
-    assert in_the_bar(client) >= {"/explore", "/diff", "/limits"}
+    assert in_the_bar(client) >= {"/explore", "/overview", "/limits"}
     assert not in_the_bar(client) & STAFF_PAGES
     assert {path: client.get(path).status_code for path in ("/ring", "/status")} == {"/ring": 403, "/status": 403}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -97,6 +98,7 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
             profiles += uploads(NEW, minute, {"route": ROUTE, "method": "GET"}, pod=pod, version="1.5")
             memory: Stacks = {"memory": [(own(20), ((10 * (minute - first + 1) * MIB),) * 2)]}
             profiles += uploads(memory, minute, {}, pod=pod, version="1.5")
+    profiles += uploads({"sql": [(own(1, EXECUTE), (900, MS))]}, 50, {}, pod="b", version="1.5")  # at start-up
     with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
         push(deployment, profiles)
         deployment.flush(INGESTERS[0], evict=True)
@@ -126,6 +128,13 @@ def test_every_figure_is_true_and_the_same_on_each_page_that_shows_it(page: GetP
     assert f"takes {cores:.3f} cores: the average" in text_of(page("/libraries"))
 
 
+def test_a_young_release_is_not_reported_as_healthy_and_its_constant_load_is_flat(page: GetPage) -> None:
+    until = str(START_MS + 53 * 60_000)
+    assert "shop 1.5 has run too briefly for an automatic verdict" in page("/overview", until=until)
+    chart = page("/service", service="shop", until=until).partition("<figure")[2].partition("</figure>")[0]
+    assert set(re.findall(r": ([^<]+)</title>", chart)) == {"1"}
+
+
 def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_previous_release(page: GetPage) -> None:
     for start in (START_MS, END_MS - 8 * 60_000):  # the shorter range has no profile of 1.4
         assert line_rows(html := page("/endpoint", start, **BOOKS)) == [
@@ -134,7 +143,7 @@ def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_prev
             "Framework and libraries CPU 5 ms 1.4: 5 ms",
             "Not sampled unknown 5 ms 1.4: \N{EN DASH} +5 ms",
         ]
-    assert f"{STATEMENT} 25 in 60 ms" in open_row(html)
+    assert f"{STATEMENT} 25\N{MULTIPLICATION SIGN} in 60 ms" in open_row(html)
     assert "phlare run --source" in open_row(html)
     assert "views.py:14" in open_row(page("/endpoint", **BOOKS, line="/app/views.py:14"))
     everything = page("/endpoint", **BOOKS, code="all")
