@@ -97,7 +97,7 @@ class CallLedger:
         self._intervals += 1
         if names := {call: self.name_of(call) for call in unfinished if call not in self._ended}:
             for one in (interval, *later):
-                names |= {row[CALL_ID]: _name_of(row) for row in (*one.queries, *one.events) if row[CALL_ID] in names}
+                names |= {_call_of(row): _name_of(row) for row in (*one.queries, *one.events) if _call_of(row) in names}
             self._running |= {call: (name, self._intervals) for call, name in names.items()}
 
     def name_of(self, call: int) -> CallName:

@@ -38,19 +38,21 @@ class EventLog:
     def take(self, is_flush: bool) -> list[ProcessProfile]:
         """Return the profiles since the last call. Unless ``is_flush``, the last few seconds may follow later."""
         self.read()
+        profiles = []
         with self._guard():
             if is_flush:
                 self._aggregator.flush()
-            return self._aggregator.take()
-        return []
+            profiles = self._aggregator.take()
+        return profiles
 
     def take_last(self, upload_seconds: int) -> list[ProcessProfile]:
         """Return the remaining profiles of a log that is no longer written."""
         self.read()
+        profiles = []
         with self._guard():
             self._aggregator.finish(time.monotonic_ns())
-            return self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
-        return []
+            profiles = self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
+        return profiles
 
     @contextmanager
     def _guard(self) -> Iterator[None]:

@@ -12,7 +12,7 @@
 #define MIN_DISTANCE ((int64_t)256 << 10)
 #define MAX_DISTANCE ((int64_t)1 << 40)
 /* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
-#define SAMPLES_PER_DOUBLING 512
+#define SAMPLES_PER_DOUBLING 256
 #define BUCKET_BITS 16
 #define MAX_BLOCKS (1 << 20)
 /* The sizes of recent blocks of at least MIN_CACHED_SIZE bytes are cached, for when they are reallocated. */

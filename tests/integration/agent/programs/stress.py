@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import warnings
+from pathlib import Path
 
 from phlareweb import agent
 from phlareweb.agent import template_frames
@@ -124,11 +125,21 @@ def fork(rng):
             (-15, lambda: os.kill(os.getpid(), signal.SIGTERM)),
         ]
     )
+    # A thread that is starting or exiting may hold a lock of AddressSanitizer, which a fork does not reset.
+    while count_own_threads() != 2:
+        time.sleep(0.001)
     if (child := os.fork()) == 0:
         threading.Thread(target=work_forever, daemon=True).start()
         resize(rng)
         end()
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == status
+
+
+def count_own_threads():
+    with contextlib.suppress(OSError):
+        return sum(
+            not (task / "comm").read_bytes().startswith(b"phlare-") for task in Path("/proc/self/task").iterdir()
+        )
 
 
 def work_forever():
