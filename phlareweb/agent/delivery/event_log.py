@@ -42,7 +42,7 @@ class EventLog:
         with self._guard():
             if is_flush:
                 self._aggregator.flush()
-            profiles = self._aggregator.take()
+            profiles += self._aggregator.take()
         return profiles
 
     def take_last(self, upload_seconds: int) -> list[ProcessProfile]:
@@ -51,7 +51,7 @@ class EventLog:
         profiles = []
         with self._guard():
             self._aggregator.finish(time.monotonic_ns())
-            profiles = self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
+            profiles += self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
         return profiles
 
     @contextmanager
