@@ -97,7 +97,7 @@ browser: kernels  ## Run the tests that drive a real browser
 
 pictures: $(VENV)/dev.stamp  ## Take screenshots of all pages (light, dark, phone, desktop) into build/pictures, and the README's into docs/images
 	PICTURES=1 $(PYTEST) tests/browser/test_page_layout.py tests/browser/test_readme_pictures.py $(ARGS)
-	for name in explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
+	for name in endpoint explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
 
 collector: kernels  ## Build the OpenTelemetry Collector with Go and run it against real servers
 	$(PYTEST) -m collector tests/integration $(ARGS)

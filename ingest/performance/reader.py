@@ -42,10 +42,15 @@ class PageReader:
         return self.log.value(self.querier.merge_by_location(replace(sel, profile_type=kind)))
 
     def stats(
-        self, sel: Selection, by: Sequence[str] = (), by_handler: bool = False, step_ms: int = 0
+        self,
+        sel: Selection,
+        by: Sequence[str] = (),
+        by_handler: bool = False,
+        step_ms: int = 0,
+        skip: Collection[ProfileType] = (),
     ) -> dict[StatsKey, CallStats]:
         """Return the totals of calls, see :func:`read_call_stats`."""
-        return self.log.value(read_call_stats(self.querier, sel, by, by_handler, step_ms))
+        return self.log.value(read_call_stats(self.querier, sel, by, by_handler, step_ms, skip))
 
 
 def release_of(key: StatsKey) -> str:

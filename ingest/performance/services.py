@@ -13,7 +13,7 @@ from typing import Final
 
 from ingest.performance.activity import ServiceActivity, read_activity, step_of
 from ingest.performance.reader import PageReader, including, release_of
-from ingest.profiles.calls import CALLS, COUNT_NAMES, Handler
+from ingest.profiles.calls import CALL_DURATION, CALLS, COUNT_NAMES, CPU_TIME, QUERIES, QUERY_DURATION, Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.querier.types import QueryRejectedError, Selection
@@ -134,10 +134,11 @@ def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
 def with_calls(
     reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
 ) -> list[ServiceSummary]:
-    """Add the totals of their calls to services. Only with ``by_handler`` are queries outside calls left out."""
+    """Add the totals of their calls to services. Total durations and queries are read only ``by_handler``."""
+    skip = [sel.profile_type or CPU_TIME, *(() if by_handler else (CALL_DURATION, QUERIES, QUERY_DURATION))]
     totals: dict[str, dict[tuple[str, Handler | None], CallStats]] = defaultdict(dict)
     if any(CALLS in one.types.every for one in services):
-        for key, one in reader.stats(sel, reader.by_release, by_handler).items():
+        for key, one in reader.stats(sel, reader.by_release, by_handler, skip=skip).items():
             totals[key.values[0]][release_of(key), key.handler] = one
     return [replace(one, totals=totals[one.name]) for one in services]
 

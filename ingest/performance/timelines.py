@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -55,9 +55,12 @@ class TimeGrid:
 class CallTimeline:
     """The totals of a selection by release and step. One read serves both the figures and the charts of a page."""
 
-    def __init__(self, reader: PageReader, sel: Selection, grid: TimeGrid) -> None:
+    def __init__(self, reader: PageReader, sel: Selection, grid: TimeGrid, skip: Collection[ProfileType]) -> None:
+        """Read all totals but those of the types in ``skip``."""
         self._reader, self._sel, self._grid = reader, sel, grid
-        self._totals = reader.stats(replace(sel, start_ms=grid.start_ms), reader.by_release, step_ms=grid.step_ms)
+        self._totals = reader.stats(
+            replace(sel, start_ms=grid.start_ms), reader.by_release, step_ms=grid.step_ms, skip=skip
+        )
         #: The totals of all releases in each step of the grid.
         self.steps = [CallStats()] * grid.steps
         for key, one in self._totals.items():

@@ -48,12 +48,12 @@ class TimeCharts:
             "size": sparklines.VIEW_BOX,
             "lines": [(name, sparklines.line(values, _HEADROOM * (most or 0))) for name, values in lines.items()],
             "markers": list(self._markers()),
-            "ends": [self.time(grid.start_ms), self.time(grid.end_ms)],
+            "ends": [shown_time(grid, grid.start_ms), shown_time(grid, grid.end_ms)],
             "step_width": f"{width:.2f}%",
             "steps": [
                 (
                     f"{(step - 0.5) * width:.2f}%",
-                    self.time(grid.start_ms + step * grid.step_ms),
+                    shown_time(grid, grid.start_ms + step * grid.step_ms),
                     ", ".join(f"{name} {shown(values[step])}".strip() for name, values in lines.items()),
                 )
                 for step in range(grid.steps)
@@ -76,12 +76,6 @@ class TimeCharts:
         """Chart the share of failed calls."""
         return self.chart("Failed", {"": [one.failure_rate for one in steps]}, shown_share)
 
-    def time(self, time_ms: int) -> str:
-        """Format a time as precisely as the axis needs."""
-        length_ms = self.grid.end_ms - self.grid.start_ms
-        form = "%b %d %H:%M" if 2 * length_ms > MS_PER_DAY else "%H:%M" + ":%S" * (self.grid.step_ms < MS_PER_MINUTE)
-        return str(timezone.localtime(as_datetime(time_ms)).strftime(form))
-
     def _markers(self) -> Iterator[dict[str, Any]]:
         grid, named_at = self.grid, math.inf
         for at_ms, name in self.releases:
@@ -91,6 +85,13 @@ class TimeCharts:
             if is_named := named_at - x >= _NAME_WIDTH:
                 named_at = x - _NAME_WIDTH * is_late
             yield {"x": f"{x:.2f}%", "name": name if is_named else "", "is_late": is_late, "is_early": x < _SCALE_WIDTH}
+
+
+def shown_time(grid: TimeGrid, time_ms: int) -> str:
+    """Format a time as precisely as a grid needs."""
+    has_date = 2 * (grid.end_ms - grid.start_ms) > MS_PER_DAY
+    form = "%b %d %H:%M" if has_date else "%H:%M:%S" if grid.step_ms < MS_PER_MINUTE else "%H:%M"
+    return str(timezone.localtime(as_datetime(time_ms)).strftime(form))
 
 
 def histogram_chart(now: DurationHistogram, before: DurationHistogram) -> dict[str, Any]:

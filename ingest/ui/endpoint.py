@@ -13,7 +13,16 @@ from ingest.performance.line_table import LineCosts, SourceIndex
 from ingest.performance.reader import narrowed
 from ingest.performance.stack_costs import CostKind, StackCost, stack_costs
 from ingest.performance.timelines import CallTimeline, TimeGrid
-from ingest.profiles.calls import FAILURES, LABEL_METHOD, SAMPLED_WALL, WALL_TIME, Handler, handler_of
+from ingest.profiles.calls import (
+    CPU_TIME,
+    FAILURES,
+    LABEL_METHOD,
+    QUERY_DURATION,
+    SAMPLED_WALL,
+    WALL_TIME,
+    Handler,
+    handler_of,
+)
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
@@ -31,6 +40,8 @@ _FIGURES: Final = {
     "queries": "Queries per call",
 }  # fmt: skip
 _MOST_FAILURES: Final = 10
+#: The types whose totals need no query, because the page reads their stacks.
+_FROM_STACKS: Final = (CPU_TIME, QUERY_DURATION)
 
 
 @require_safe
@@ -45,7 +56,8 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     if handler is None or scope is None:
         return context
     sel = narrowed(scope.now, *handler.exact_matchers)
-    timeline = CallTimeline(page.reader, narrowed(scope.whole, *handler.exact_matchers), TimeGrid.of(scope.service))
+    all_releases = narrowed(scope.whole, *handler.exact_matchers)
+    timeline = CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _FROM_STACKS)
     stats = timeline.stats(scope.release)
     context["flame_address"] = scope.explore(sel, WALL_TIME if stats.duration_ns else scope.service.main_type)
     if not (stats.calls and stats.duration_ns):
@@ -78,7 +90,7 @@ def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> 
         return None, CallStats()
 
     def read(sel: Selection) -> CallStats:
-        return sum(scope.page.reader.stats(sel).values(), CallStats())
+        return sum(scope.page.reader.stats(sel, skip=_FROM_STACKS).values(), CallStats())
 
     sel = narrowed(scope.before, *handler.exact_matchers)
     stats = timeline.stats(scope.baseline) if scope.has_baseline_in_range else read(sel)

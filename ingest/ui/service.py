@@ -13,11 +13,12 @@ from ingest.performance.activity import read_activity
 from ingest.performance.line_queries import read_heap, read_queries, read_shares
 from ingest.performance.services import with_calls
 from ingest.performance.stack_costs import CostKind, stack_costs
-from ingest.performance.timelines import CallTimeline, read_points
-from ingest.profiles.calls import CALL_DURATION, QUERIES, QUERY_DURATION
+from ingest.performance.timelines import CallTimeline, TimeGrid, read_points
+from ingest.profiles.calls import CALL_DURATION, FAILURES, QUERIES, QUERY_DURATION
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
+from ingest.ui.charts import shown_time
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_cores, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
@@ -86,7 +87,8 @@ def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
     charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.stats("")
     if charts is None or kind.is_gauge:
         return
-    timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid)
+    skip = [QUERIES, QUERY_DURATION, *[CALL_DURATION] * bool(stats.histogram.calls), *[FAILURES] * (not stats.failures)]
+    timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid, skip)
     steps = timeline.steps
     if stats.calls:
         yield charts.rate(timeline)
@@ -117,7 +119,7 @@ def _queries(scope: ServiceScope) -> dict[str, Any]:
 
 def _memory(scope: ServiceScope) -> dict[str, Any]:
     """Show the lines that hold memory at the end of the release's period, beside an early point of that period."""
-    reader, service, charts = scope.page.reader, scope.service, scope.charts()
+    reader, service, grid = scope.page.reader, scope.service, TimeGrid.of(scope.service)
     context: dict[str, Any] = {"charts": list(_memory_chart(scope))}
     heap = service.types.heap
     activity = heap and read_activity(reader, replace(scope.now, profile_type=heap), [service.name])
@@ -127,9 +129,10 @@ def _memory(scope: ServiceScope) -> dict[str, Any]:
     # Only between the first and the last step is the release certain to have run.
     is_running = service.memory is not None and scope.release == service.current.value
     first_ms, last_ms = steps[0][1], scope.now.end_ms if is_running else steps[-1][0]
-    if charts and first_ms < last_ms and (now := read_heap(reader, scope.now, heap, last_ms)):
+    if first_ms < last_ms and (now := read_heap(reader, scope.now, heap, last_ms)):
         early_ms = first_ms + round(_WARM_UP * (last_ms - first_ms))
-        titles, before = (charts.time(last_ms), charts.time(early_ms)), read_heap(reader, scope.now, heap, early_ms)
+        titles = shown_time(grid, last_ms), shown_time(grid, early_ms)
+        before = read_heap(reader, scope.now, heap, early_ms)
     else:
         titles, now, before = ("Average", ""), stack_costs(reader.stacks(scope.now, heap), CostKind.OTHER), []
     return context | {"table": LineTable(scope, scope.now, heap, shown_bytes, titles).of(now, before)}

@@ -75,7 +75,7 @@ class ServiceScope:
     def charts(self) -> TimeCharts | None:
         """Return the axis of the service's charts, or None if the service ran too briefly for a chart."""
         grid = TimeGrid.of(self.service)
-        return TimeCharts(grid, self.service.deployments) if grid.steps > 1 else None
+        return TimeCharts(grid, self.service.deployments) if grid.steps > 2 else None
 
     def context(self) -> dict[str, Any]:
         """Return the context of ``service/base.html``."""

@@ -29,6 +29,18 @@ def test_the_function_panel_shows_the_source_of_the_regression_below_the_flame_g
     picture(page, "readme-explore", whole=False, clip={"x": 0, "y": 0, "width": 1400, "height": 1090})
 
 
+def test_the_demo_endpoint_shows_its_n_plus_one_with_source_and_statement(open_page: OpenPage) -> None:
+    page = open_page(theme="light", size=(1280, 800))
+    page.goto("/")
+    page.get_by_role("link", name="tracking", exact=True).click()
+    page.get_by_role("link", name="GET /orders", exact=True).click()
+    row = page.locator("#breakdown details[open]")
+    expect(row).to_contain_text("N+1")
+    for part in (".excerpt .marked", ".statement"):
+        expect(row.locator(part).first).to_be_in_viewport()
+    picture(page, "readme-endpoint")
+
+
 @pytest.mark.parametrize(
     ("name", "address", "shown", "status"),
     [

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
@@ -74,15 +74,23 @@ class CallStats:
 
 
 def read_call_stats(
-    querier: Querier, sel: Selection, by: Sequence[str] = (), by_handler: bool = True, step_ms: int = 0
+    querier: Querier,
+    sel: Selection,
+    by: Sequence[str] = (),
+    by_handler: bool = True,
+    step_ms: int = 0,
+    skip: Container[ProfileType] = (),
 ) -> QueryResult[dict[StatsKey, CallStats]]:
     """Return the non-empty totals of a selection. A ``step_ms`` of 0 makes the whole range one step.
 
-    The selection's profile type, if set, is the type of the CPU time. Raises QueryRejectedError and UnavailableError.
+    The selection's profile type, if set, is the type of the CPU time. The types in ``skip`` are not read, and their
+    totals are 0. Raises QueryRejectedError and UnavailableError.
     """
     log, group_by = QueryLog(), tuple(dict.fromkeys((*by, *HANDLER_LABELS * by_handler)))
 
     def read(kind: ProfileType, by_leaf: bool = False) -> Totals:
+        if kind in skip:
+            return Totals.together(())
         step = step_ms or sel.end_ms - sel.start_ms + 1
         return log.value(querier.totals(replace(sel, profile_type=kind), step, group_by, by_leaf))
 
