@@ -22,7 +22,7 @@ release = tomllib.loads((_DOCS.parent / "pyproject.toml").read_text(encoding="ut
 extensions = ["myst_parser", "sphinx_copybutton", "sphinx_reredirects"]
 
 root_doc = "docs/README"
-include_patterns = ["docs/**.md", "ingest/**.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
+include_patterns = ["docs/**.md", "ingest/**.md", "phlareweb/**.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
 exclude_patterns = [".*", "build", "data", "tests", *(f"docs/{page.name}" for page in _MOVED)]
 redirects = {
     "index": f"{root_doc}.html",

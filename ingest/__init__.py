@@ -1,1 +1,1 @@
-"""The database: write path, storage, read path, API and pages. docs/architecture.md lists the packages by layer."""
+"""The database: write path, storage, read path, API and pages. See docs/explanation/architecture.md."""

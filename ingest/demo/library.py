@@ -1,4 +1,4 @@
-"""The recorded profiles that the demo pushes. Their origin is described in docs/reference/recordings.md."""
+"""The recorded profiles that the demo pushes. Their origin is described in ingest/demo/README.md."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
     python -m ingest.demo.programs.collect <folder>      from the project's root
 
-``<folder>`` has the subfolders that docs/reference/recordings.md describes. If one is missing, the recordings of
+``<folder>`` has the subfolders that ingest/demo/README.md describes. If one is missing, the recordings of
 that program are left unchanged. Profiles are changed only by :func:`_in_nanoseconds` and :func:`_simplify`.
 """
 

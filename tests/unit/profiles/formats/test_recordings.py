@@ -1,4 +1,4 @@
-"""Real tools' recordings of one small program (docs/reference/recordings.md) show what the program did."""
+"""Real tools' recordings of one small program (ingest/demo/README.md) show what the program did."""
 
 from __future__ import annotations
 
