@@ -34,14 +34,16 @@ class Stream:
     kinds: tuple[str, ...]  #: kinds of recordings; if there are two, the second is the new release
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
+    swing: float = 0.5  #: how far the load rises above and falls below its mean
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
 US = (("region", "us-east"), ("namespace", "shop"))
 
 STREAMS = (
-    Stream(("python_cpu_1.4.0", "python_cpu_1.5.0"), EU),
-    Stream(("python_cpu_1.4.0",), US, 0.3),
+    # The checkout counts no calls, so a larger swing could hide that its new release is slower.
+    Stream(("python_cpu_1.4.0", "python_cpu_1.5.0"), EU, swing=0.05),
+    Stream(("python_cpu_1.4.0",), US, 0.3, swing=0.05),
     Stream(("go_cpu",), EU),
     Stream(("go_cpu",), US, 0.3),
     Stream(("go_heap",), EU),
@@ -101,7 +103,7 @@ def load_at(stream: Stream, number: int, time_ns: int) -> float:
     """Return a stream's load at ``time_ns``, between 0 and 1."""
     turn = 2 * math.pi * (time_ns / NS_PER_SECOND / DAY_SECONDS - stream.day_shift)
     draw = xxhash.xxh64_intdigest(f"{number} {time_ns}".encode()) / 2**64
-    return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
+    return min(max(0.5 - stream.swing * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
 def _push(recording: DemoRecording, stream: Stream, time_ns: int) -> Push:
