@@ -33,7 +33,7 @@ from ingest.time_units import MS_PER_MINUTE
 _BEFORE_MS: Final = 60 * MS_PER_MINUTE
 #: How long a slower release is reported, unless a newer release follows.
 _REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
-#: Releases are also looked for in this shorter period, whose finer steps show a release soon after a service's start.
+#: In this period, a release is found even if the service's first release ran for only a minute.
 _RECENT_MS: Final = 40 * MS_PER_MINUTE
 #: Maximum number of routes and tasks of one release that are listed.
 _MOST_LISTED: Final = 20
@@ -116,7 +116,7 @@ def judge_releases(
     recent = [Selection((tenant,), matchers, one, start_ms, now_ms) for one in types]
     for every in recent:
         begun = whole(releases.of(every, label)) or whole(
-            releases.of(replace(every, start_ms=now_ms - _RECENT_MS), label)
+            releases.successions(replace(every, start_ms=now_ms - _RECENT_MS), label)
         )
         # A release may restart after a rollback: use its latest start.
         for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():

@@ -52,8 +52,8 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
         per_call = [[*_costs(one), _title(one) or _ALL] for one in handlers]
         lines += ["", table([*_PER_CALL, "route or task"], per_call, right=(0, 1, 2, 3, 4))]
-    # Beside verdicts on routes, side effects and chance would only hide the functions that matter.
-    listed = [one for one in result["findings"] if one["is_cause"] or not result.get("per_call")]
+    # Beside verdicts on routes, only the functions that the summary names are of interest.
+    listed = [one for one in result["findings"] if not result.get("per_call") or one["function"] in result["named"]]
     rows = [[*_numbers(one), _why(one), one["function"]] for one in listed[:_MAX_ROWS]]
     if rows:
         lines += ["", table(["base", "head", "points", "", "function"], rows, right=(0, 1, 2))]

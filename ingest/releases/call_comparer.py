@@ -39,11 +39,13 @@ from ingest.releases.analysis.call_changes import CallComparison, Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals
 from ingest.releases.analysis.code_lines import PathValues, path_values
 from ingest.releases.analysis.counted import HandlerCpu
+from ingest.releases.analysis.new_work import WorkSpread
 from ingest.releases.analysis.per_call import propose_changes
 from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.tracing import confirmed, with_causes
+from ingest.releases.analysis.tracing import confirmed, with_causes, with_new_work
 from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
 from ingest.releases.calls.statistics import HANDLER_LABELS
+from ingest.releases.calls.steps import totals_by_type
 from ingest.releases.queries import QueryLog
 
 #: The types that a comparison needs besides calls, their duration and CPU time.
@@ -82,7 +84,7 @@ class CallComparer:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
             proposal = propose_changes(self._handlers, left, right, smallest_change)
         read = cache(self._stacks)
-        found = confirmed(proposal, read)
+        found = confirmed(with_new_work(proposal, read, self._spread), read)
         return with_causes(found, read) if finds_causes else found
 
     def handler_cpu(self) -> HandlerCpu | None:
@@ -125,12 +127,8 @@ class CallComparer:
     def _side(self, sel: Selection, counted: CountedCalls) -> CallSide:
         histograms = {}
         if counted.source is CallSource.PROFILE:
-            calls, sums = (
-                self._log.value(
-                    self._querier.totals(replace(sel, profile_type=one), _length(sel), HANDLER_LABELS, True)
-                )
-                for one in (BUCKET_CALLS, BUCKET_DURATION)
-            )
+            kinds = BUCKET_CALLS, BUCKET_DURATION
+            calls, sums = self._log.value(totals_by_type(self._querier, sel, kinds, _length(sel), HANDLER_LABELS, True))
             histograms = histograms_of(calls, sums, self._column_of)
         steps, instances = self._totals(counted)
         return CallSide(
@@ -163,14 +161,32 @@ class CallComparer:
         by_instance = np.reshape(list(instances.values()), (len(instances), *shape)).swapaxes(0, 1)
         return CallTotals(*steps), CallTotals(*by_instance)
 
-    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
+    def _selecting(self, handler: Handler) -> tuple[tuple[Matcher, ...], list[bool]]:
+        """Return the matchers for a handler or the whole service, and a mask of the handlers that they select."""
         matchers = handler.matchers if self._ignored else handler.exact_matchers
         is_chosen = [one == handler for one in self._handlers]
         if not any(is_chosen):
             # All requests, or else all tasks. Idle threads have wall time too, and must be left out.
             label = min((one.label for one in self._handlers), key=lambda name: name != LABEL_ROUTE)
             matchers, is_chosen = (Matcher(label, "!=", ""),), [one.label == label for one in self._handlers]
-        found = []
+        return matchers, is_chosen
+
+    def _spread(self, handler: Handler, function: str) -> WorkSpread:
+        (matchers, is_chosen), counted = self._selecting(handler), self._counted[1]
+        sel, first_ms = _with_function(self._selections[1], function), int(counted.edges_ms[1]) - 1
+        sel = replace(sel, matchers=(*sel.matchers, *matchers), start_ms=first_ms)
+        group_by = (*HANDLER_LABELS, *INSTANCE_LABELS)
+        lines = self._log.value(self._querier.select_series(sel, counted.step_ms, group_by, None, False))
+        cpu_ns = np.zeros((counted.steps, len(self._handlers) + 1))
+        for line in lines:
+            steps = (np.array(line.timestamps_ms, np.int64) - first_ms) // counted.step_ms
+            cpu_ns[steps, self._column_of(line.labels)] += line.values
+        both = np.stack((cpu_ns[:, :-1], self._sides[1].steps.calls), axis=2)[:, is_chosen]
+        instances = {tuple(pair for pair in line.labels if pair[0] in INSTANCE_LABELS) for line in lines}
+        return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
+
+    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
+        (matchers, is_chosen), found = self._selecting(handler), []
         for sel, side in zip(self._selections, self._sides, strict=True):
             own = replace(sel, matchers=(*sel.matchers, *matchers), profile_type=self._types(WALL_TIME)[measure])
             found.append(

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -22,6 +22,7 @@ _BY_HOUR_MS: Final = 3 * 24 * MS_PER_HOUR
 #: Number of steps per range, and the number of steps a value must be absent for its return to count as a release.
 _STEPS, _QUIET_STEPS = 120, 6
 _LEAST_STEP_MS: Final = 1000
+_FINE_STEP_MS: Final = 15_000
 #: Each gap in the roll-ups costs one query. With more gaps than this, a single query reads the whole range.
 _MOST_GAPS: Final = 4
 
@@ -118,6 +119,20 @@ class Releases:
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         result = self._collect_steps(sel, label, step_ms, seen)
         return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
+
+    def successions(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]]:
+        """Return the releases in a short range that began when their predecessor ended, however briefly it ran."""
+        seen: dict[tuple[str, str], set[int]] = defaultdict(set)
+        result = self._collect_steps(sel, label, _FINE_STEP_MS, seen)
+        runs = sorted(
+            (service, _Run(min(times), max(times), value, -1)) for (service, value), times in seen.items() if times
+        )
+        found = tuple(
+            Release(service, new.value, new.start_ms, old.value)
+            for (other, old), (service, new) in pairwise(runs)
+            if service == other and old.start_ms < new.start_ms and old.end_ms <= new.start_ms
+        )
+        return QueryResult(found, result.sources, result.profiles)
 
     def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
         """Find releases in the roll-ups, and use raw profiles for periods without roll-ups.

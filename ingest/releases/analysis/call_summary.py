@@ -99,8 +99,13 @@ def is_template(site: CallSite) -> bool:
     return site.file.endswith(site.function) and "." in site.function
 
 
+def function_name(site: CallSite) -> str:
+    """Return a line's function. A comprehension or lambda counts as the function around it."""
+    return site.function.partition(".<locals>.<")[0]
+
+
 def _code(site: CallSite, escape: Escape) -> str:
-    return escape(site.position) if is_template(site) else f"{escape(site.function)} ({escape(site.position)})"
+    return escape(site.position) if is_template(site) else f"{escape(function_name(site))} ({escape(site.position)})"
 
 
 def _listed(handlers: Sequence[Handler], escape: Escape) -> str:

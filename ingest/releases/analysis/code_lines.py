@@ -70,8 +70,8 @@ def cause_at(site: CallSite, values: PathValues) -> Cause:
     details: dict[str, float] = defaultdict(float)
     for path, value in values.items():
         if path.own == site:
-            # What a template calls is only its engine. Frames in brackets are markers of the profiler.
-            is_call = site.file.endswith(".py") and not path.called.startswith("[")
+            # A template's engine, a marker of the profiler and a decorator's inner function explain nothing.
+            is_call = site.file.endswith(".py") and not path.called.startswith("[") and "<locals>" not in path.called
             details[path.leaf.function if path.leaf.file == _STATEMENT_FILE else path.called * is_call] += value
     detail = max(details, key=details.__getitem__)
     return Cause(site, detail if 2 * details[detail] >= sum(details.values()) else "")

@@ -23,11 +23,17 @@ from ingest.releases.analysis.significance import COUNT_LEVEL, fisher_p_value
 LEAST_CALLS: Final = 10
 #: A handler's change in CPU time must amount to this fraction of the smallest change of a function.
 _OF_SMALLEST_CHANGE: Final = 0.25
-#: A new handler is expensive if a call costs this many times the baseline's mean call, and at least ``_NEW_LEAST``,
-#: and if all its calls have ``_NEW_POINTS`` percent of the total.
-_NEW_FACTOR: Final = 2.0
-_NEW_LEAST: Final = {Measure.CPU: 20e6, Measure.QUERIES: 20.0}
-_NEW_POINTS: Final = 5.0
+#: A new handler is expensive if its calls have ``_NEW_POINTS`` percent of the total, and if each costs at least
+#: ``_NEW_LEAST`` and ``_NEW_FACTOR`` times the baseline's mean call. In a test suite, the share says nothing about real
+#: traffic, so the factor is higher.
+_NEW_POINTS: Final = 4.0
+_NEW_LEAST: Final = {Measure.CPU: 5e6, Measure.QUERIES: 20.0}
+_NEW_FACTOR, _NEW_FACTOR_IN_TESTS = 0.5, 2.0
+#: The stacks of a handler are searched for new work if its CPU time per call grew by this factor, and by this much
+#: in total. Less would have too few samples.
+_SUSPECT_FACTOR: Final = 1.05
+_SUSPECT_NS: Final = 100e6
+_MOST_SUSPECTS: Final = 3
 #: A new handler is taken for a renamed one if a handler disappeared that cost at least this fraction per call.
 _RENAMED: Final = 2 / 3
 #: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
@@ -45,6 +51,8 @@ class Proposal:
     comparison: CallComparison
     #: For each handler, the factor by which the other handlers' durations changed.
     host_factors: dict[Handler, float] = field(default_factory=dict)
+    #: Insignificant increases in CPU time, see :mod:`ingest.releases.analysis.new_work`. The whole service is first.
+    suspects: tuple[HandlerChange, ...] = ()
 
 
 def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
@@ -75,8 +83,9 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }
+    suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
     comparison = CallComparison(changes, skipped, limits=tuple(compress(limits, limits.values())))
-    return Proposal(comparison, dict(zip(handlers, host_factors(left, right).tolist(), strict=True)))
+    return Proposal(comparison, dict(zip(handlers, host_factors(left, right).tolist(), strict=True)), suspects)
 
 
 def _too_few(before: float, after: float) -> str:
@@ -90,12 +99,14 @@ def _changes(
     is_material = np.abs(points[Measure.CPU]) >= 100 * _OF_SMALLEST_CHANGE * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     durations, sql_ns = duration_signs(left, right), [one.mean(Measure.SQL_TIME) for one in (left, right)]
+    added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
+    least_sql_ns = np.maximum(least_change_ns(*sql_ns), LEAST_CHANGE * added_ns)
     signs = {
         Measure.FAILURES: failure_signs(left, right, is_replayed),
         Measure.CPU: cpu | common_cpu if len(handlers) == 1 else cpu,
         Measure.QUERIES: query_signs(left, right, is_replayed),
         Measure.DURATION: durations,
-        Measure.SQL_TIME: durations * (durations * (sql_ns[1] - sql_ns[0]) >= least_change_ns(*sql_ns)),
+        Measure.SQL_TIME: durations * (durations * (sql_ns[1] - sql_ns[0]) >= least_sql_ns),
     }
     has_routes = any(one.label == LABEL_ROUTE and one.name != NO_ROUTE for one in handlers)
     for at, handler in enumerate(handlers):
@@ -108,6 +119,29 @@ def _changes(
         sizes = {one: float(points[one][together].sum()) for one in common if common[one].any()}
         before, after = (_mixed_call(one.of(together), right.calls[together]) for one in (left, right))
         yield HandlerChange(WHOLE_SERVICE, before, after, sizes, {})
+
+
+def _suspects(
+    handlers: Sequence[Handler],
+    left: CallSide,
+    right: CallSide,
+    changes: Sequence[HandlerChange],
+    smallest_change: float,
+) -> Iterator[HandlerChange]:
+    before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
+    known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, Measure.QUERIES}}
+    has_grown = (after >= _SUSPECT_FACTOR * before) & right.has_steps
+    if len(handlers) > 2 and WHOLE_SERVICE not in known and has_grown.mean() >= 0.5 and points.sum() > 0:
+        was, now = (_mixed_call(one, right.calls) for one in (left, right))
+        yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
+    has_grown &= ((after - before) * right.calls >= _SUSPECT_NS) & (points >= 100 * smallest_change)
+    has_grown &= [one not in known and one.name != NO_ROUTE for one in handlers]
+    # On a slower machine all handlers grow, so those that grew beyond the median come first.
+    excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
+    for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MOST_SUSPECTS]:
+        yield HandlerChange(
+            handlers[at], _mean_call(left, at), _mean_call(right, at), {Measure.CPU: float(points[at])}, {}
+        )
 
 
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
@@ -131,13 +165,15 @@ def _new_handlers(
             if fisher_p_value((round(side.calls[at]), wholes[0]), (0, wholes[1])) <= COUNT_LEVEL
         ]
 
-    gone = only_on(left, right)
+    gone, factor = only_on(left, right), _NEW_FACTOR_IN_TESTS if replayed(left, right).any() else _NEW_FACTOR
+    # The mean of a rare handler is mostly its first call.
+    usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
         sizes = {}
         for measure, least in _NEW_LEAST.items():
             before, cost = left.mean(measure), right.mean(measure)[at]
-            points = float(100 * cost * right.calls[at] / (right.total(measure) or 1.0))
-            is_expensive = cost >= max(least, _NEW_FACTOR * np.average(before, weights=left.calls))
+            points = float(100 * cost * right.calls[at] / (right.mean(measure) @ (right.calls * is_eligible) or 1.0))
+            is_expensive = cost >= max(least, factor * np.average(before, weights=usual))
             if is_expensive and points >= _NEW_POINTS and not (before[gone] >= _RENAMED * cost).any():
                 sizes[measure] = points
         if sizes:

@@ -13,6 +13,7 @@ from ingest.releases.analysis.call_summary import (
     describe_cost,
     describe_handler,
     describe_uncompared,
+    function_name,
     is_template,
     time_causes,
 )
@@ -114,7 +115,7 @@ def functions_named(comparison: Comparison) -> list[str]:
         return [_most_shifted(comparison).function]
     causes = further_causes(comparison)
     of_lines = [
-        cause.site.function
+        function_name(cause.site)
         for one in (comparison.handlers or ())[:MOST_DESCRIBED]
         for _, cause in time_causes(one)
         if not is_template(cause.site)

@@ -10,6 +10,7 @@ from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line
 from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_NS
+from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
 from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_waits
 
@@ -21,6 +22,20 @@ _MOST_TRACED: Final = 10
 #: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
 _UNEVEN: Final = 1.5
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
+
+
+def with_new_work(proposal: Proposal, read: StackReader, spread: Callable[[Handler, str], WorkSpread]) -> Proposal:
+    """Add the suspects whose stacks show new work to the changes. ``spread`` says where a function ran."""
+    changes = {one.handler: one for one in proposal.comparison.changes or ()}
+    for one in proposal.suspects:
+        cause = new_work(one, *read(one.handler, Measure.CPU))
+        if cause is not None and spread(one.handler, cause.site.function).is_general:
+            sizes = {**changes.get(one.handler, one).sizes, **one.sizes}
+            changes[one.handler] = replace(one, sizes=sizes, causes={Measure.CPU: cause})
+            proposal = replace(proposal, comparison=replace(proposal.comparison, changes=tuple(changes.values())))
+            if one.handler == WHOLE_SERVICE:
+                break
+    return proposal
 
 
 def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
@@ -73,13 +88,15 @@ def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: Stac
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
     short, long = list(map(TimedCall, (one.left, one.right), wall, cpu))[::sign]
     if (waits := longer_waits(short, long, host_factor)) is None:
-        return one if sign in (one.signs.get(Measure.CPU), one.signs.get(Measure.QUERIES)) else None
+        work_ns = long.mean.cpu_ns + long.mean.sql_ns - short.mean.cpu_ns - short.mean.sql_ns
+        has_more_work = sign in (one.signs.get(Measure.CPU), one.signs.get(Measure.QUERIES))
+        return one if has_more_work and long.wait_ns - short.wait_ns <= 2 * work_ns else None
     site = grown_line(short.wall, waits) if sign > 0 else None
-    return replace(one, causes={Measure.DURATION: cause_at(site, waits)}) if site else one
+    return replace(one, causes={**one.causes, Measure.DURATION: cause_at(site, waits)}) if site else one
 
 
 def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Cause]]:
-    grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION}
+    grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION, *one.causes}
     if Measure.QUERIES in grown:
         grown.discard(Measure.SQL_TIME)
     for measure in sorted(grown):

@@ -14,8 +14,9 @@ from ingest.releases.analysis.call_changes import MeanCall
 from ingest.releases.analysis.code_lines import CodePath, PathValues
 from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_TAIL_CHANGE, MOST_HOST_FACTOR
 
-#: A line blocks if its wall time is this many times its CPU time.
-_BLOCKING: Final = 15.0
+#: A line blocks if its wall time is this many times its CPU time. The factor rises to the second value with the
+#: line's share of the handler's CPU time, because an overloaded host adds all its delay to a line that has all of it.
+_BLOCKING, _BLOCKING_IF_HOT = 15.0, 150.0
 #: The CPU time that a line may have used without being sampled.
 _UNSAMPLED_NS: Final = 20e6
 #: This many blocking functions must account for half of the added duration.
@@ -51,7 +52,12 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
         least_ns = max(short.wait_ns * ((1 + LEAST_CHANGE) * host_factor - 1), _TIMES_CPU * long.mean.cpu_ns)
         return {} if added_ns >= least_ns else None
     floor_ns = _UNSAMPLED_NS / long.mean.calls
-    blocking = {one: ns for one, ns in long.wall.items() if ns >= _BLOCKING * (long.cpu.get(one, 0.0) + floor_ns)}
+    all_cpu_ns = sum(long.cpu.values()) + floor_ns
+
+    def least_wall_ns(cpu_ns: float) -> float:
+        return max(_BLOCKING * (cpu_ns + floor_ns), _BLOCKING_IF_HOT * cpu_ns * cpu_ns / all_cpu_ns)
+
+    blocking = {one: ns for one, ns in long.wall.items() if ns >= least_wall_ns(long.cpu.get(one, 0.0))}
     before, after = _by_functions(short.wall), _by_functions(blocking)
     growth = {one: after[one] - before[one] for one in after}
     grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _LEAST_LIBRARY_NS)]

@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from itertools import chain
 from typing import Final
 
 import numpy as np
@@ -36,6 +35,7 @@ from ingest.promql.evaluate import Range
 from ingest.promql.series import F64
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
+from ingest.querier.totals import Totals
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.releases.calls.coverage import HandlerSteps, Mask, covered_by_metric, covered_by_profile
 from ingest.releases.calls.irregular import irregular_processes, selecting
@@ -151,16 +151,15 @@ class CallCounts:
         processes = reader.processes(matchers, process_labels, counted_names & NAMING_LABELS)
         types = [one for one in dict.fromkeys((sel.profile_type, CALL_DURATION, *also)) if one is not None]
         parts = _parts(processes, process_labels, sorted({LABEL_SERVICE_NAME, *by} - CALL_LABELS))
-
-        def lines(kind: ProfileType) -> list[_Line]:
-            each = (reader.lines(kind, (*matchers, *own), (*names, *sorted(CALL_LABELS))) for own, names in parts)
-            return list(chain.from_iterable(each))
-
-        if not (calls := lines(CALLS)):
+        each = [
+            reader.lines([CALLS, *types], (*matchers, *own), (*names, *sorted(CALL_LABELS))) for own, names in parts
+        ]
+        lines = {kind: [line for part in each for line in part[kind]] for kind in each[0]}
+        if not (calls := lines[CALLS]):
             return None
         counted = {handler_of(labels) for labels, _ in calls}
         pairing = _Pairing(process_labels, (), local, lambda labels: handler_of(labels, counted))
-        costs = {one: lines(one) for one in types}
+        costs = {one: lines[one] for one in types}
         return replace(
             reader.empty,
             source=CallSource.PROFILE,
@@ -193,7 +192,7 @@ class CallCounts:
         others = sorted({*by, *(one.name for one in local)} - CALL_LABELS - set(process_labels))
         group_by = (*process_labels, *others, *handler_labels)
         types = dict.fromkeys((sel.profile_type, *also))
-        costs = {one: reader.lines(one, matchers, group_by) for one in types if one is not None}
+        costs = reader.lines([one for one in types if one is not None], matchers, group_by)
         first_ms = int(empty.edges_ms[1]) - 1
         steps = Range(first_ms, first_ms + (empty.steps - 1) * empty.step_ms, empty.step_ms)
         calls: list[_Line] = list(metric.counts(steps))
@@ -256,11 +255,15 @@ class _Reader:
         names = self.log.value(self._querier.label_names(self._selection(profile_type, matchers)))
         return {name for name in names if not name.startswith("__")}
 
-    def lines(self, profile_type: ProfileType, matchers: Iterable[Matcher], group_by: tuple[str, ...]) -> list[_Line]:
-        """Return the total of each label group in each step."""
-        empty, sel = self.empty, self._selection(profile_type, matchers)
-        totals = self.log.value(aligned_totals(self._querier, sel, empty.step_ms, group_by))
-        groups = totals.groups
+    def lines(
+        self, kinds: Sequence[ProfileType], matchers: Iterable[Matcher], group_by: tuple[str, ...]
+    ) -> dict[ProfileType, list[_Line]]:
+        """Return the total of each profile type and label group in each step."""
+        found = aligned_totals(self._querier, self._selection(None, matchers), kinds, self.empty.step_ms, group_by)
+        return dict(zip(kinds, map(self._lines, self.log.value(found)), strict=True))
+
+    def _lines(self, totals: Totals) -> list[_Line]:
+        empty, groups = self.empty, totals.groups
         if len(groups) * empty.steps > _MAX_CELLS:
             message = (
                 f"The selector matches {len(groups)} combinations of route and process, which is too many. "

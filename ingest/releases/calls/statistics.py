@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from ingest.profiles.calls import (
@@ -28,6 +28,7 @@ from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
+from ingest.releases.calls.steps import totals_by_type
 from ingest.releases.queries import QueryLog
 
 #: The labels to group by in order to tell handlers apart.
@@ -88,14 +89,12 @@ def read_call_stats(
     """
     log, group_by = QueryLog(), tuple(dict.fromkeys((*by, *HANDLER_LABELS * by_handler)))
 
-    def read(kind: ProfileType, by_leaf: bool = False) -> Totals:
-        if kind in skip:
-            return Totals.together(())
-        step = step_ms or sel.end_ms - sel.start_ms + 1
-        return log.value(querier.totals(replace(sel, profile_type=kind), step, group_by, by_leaf))
+    def read(*kinds: ProfileType, by_leaf: bool = False) -> list[Totals]:
+        step, wanted = step_ms or sel.end_ms - sel.start_ms + 1, [one for one in kinds if one not in skip]
+        found = log.value(totals_by_type(querier, sel, wanted, step, group_by, by_leaf)) if wanted else []
+        return [found[wanted.index(one)] if one in wanted else Totals.together(()) for one in kinds]
 
-    kinds = CALLS, CALL_DURATION, sel.profile_type or CPU_TIME, QUERIES, QUERY_DURATION, FAILURES
-    columns = [read(kind) for kind in kinds]
+    columns = read(CALLS, CALL_DURATION, sel.profile_type or CPU_TIME, QUERIES, QUERY_DURATION, FAILURES)
     counted = {handler_of(dict(labels)) for labels in columns[0].groups}
 
     def key_of(labels: Labels) -> tuple[tuple[str, ...], Handler | None]:
@@ -108,7 +107,8 @@ def read_call_stats(
         for group, step, total in zip(totals.group.tolist(), totals.step.tolist(), totals.total.tolist(), strict=True):
             values, handler = keys[group]
             summed[StatsKey(values, handler, step)] += total
-    histograms = histograms_of(read(BUCKET_CALLS, by_leaf=True), read(BUCKET_DURATION, by_leaf=True), key_of)
+    bucket_calls, bucket_sums = read(BUCKET_CALLS, BUCKET_DURATION, by_leaf=True)
+    histograms = histograms_of(bucket_calls, bucket_sums, key_of)
     found = {}
     for key in dict.fromkeys(key for summed in sums for key in summed):
         calls, duration_ns, cpu_ns, queries, sql_ns, failures = (summed[key] for summed in sums)

@@ -1,13 +1,17 @@
-"""Divides time ranges into steps, and finds the part of a range that has profiles."""
+"""Reads totals in steps that suit the range, and finds the part of a range that has profiles."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 import numpy as np
 
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
@@ -16,6 +20,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer ranges are read in steps of whole UTC hours, which roll-ups can serve.
 LONG_RANGE_MS: Final = 12 * MS_PER_HOUR
+#: Up to this range, several types are read in one query. Roll-ups, which help with longer ones, need a single type.
+_COMBINED_MS: Final = 3 * MS_PER_HOUR
 #: The usual interval between the profiles of a process.
 PROFILE_MS: Final = 15 * MS_PER_SECOND
 #: Steps of the timeline that finds the first and last profile.
@@ -35,36 +41,69 @@ def origin_ms(start_ms: int, end_ms: int, step_ms: int) -> int:
     return start_ms - start_ms % MS_PER_HOUR if is_aligned else start_ms
 
 
-def aligned_totals(querier: Querier, sel: Selection, step_ms: int, group_by: Sequence[str]) -> QueryResult[Totals]:
-    """Like :meth:`Querier.totals`, but steps are counted from :func:`origin_ms`."""
+def totals_by_type(
+    querier: Querier,
+    sel: Selection,
+    kinds: Sequence[ProfileType],
+    step_ms: int,
+    group_by: Sequence[str],
+    by_leaf: bool = False,
+) -> QueryResult[list[Totals]]:
+    """Like :meth:`Querier.totals`, for each of ``kinds``. One query is cheaper, and sees each upload for all types."""
+    log = QueryLog()
+    if sel.end_ms - sel.start_ms > _COMBINED_MS:
+        each = (querier.totals(replace(sel, profile_type=one), step_ms, group_by, by_leaf) for one in kinds)
+        return log.result([log.value(one) for one in each])
+    any_kind = Matcher(LABEL_PROFILE_TYPE, "=~", "|".join(re.escape(one.id) for one in kinds))
+    sel = replace(sel, matchers=(*sel.matchers, any_kind), profile_type=None)
+    every, found = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []
+    for kind in kinds:
+        pair = LABEL_PROFILE_TYPE, kind.id
+        own = np.flatnonzero([pair in labels for labels in every.groups])
+        groups, rows = [tuple(one for one in every.groups[at] if one != pair) for at in own], np.isin(every.group, own)
+        group = np.searchsorted(own, every.group[rows])
+        found.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
+    return log.result(found)
+
+
+def aligned_totals(
+    querier: Querier, sel: Selection, kinds: Sequence[ProfileType], step_ms: int, group_by: Sequence[str]
+) -> QueryResult[list[Totals]]:
+    """Like :func:`totals_by_type`, but steps are counted from :func:`origin_ms`."""
     second_ms = origin_ms(sel.start_ms, sel.end_ms, step_ms) + step_ms
     if second_ms == sel.start_ms + step_ms:
-        return querier.totals(sel, step_ms, group_by)
-    log = QueryLog()
-    first = log.value(querier.totals(replace(sel, end_ms=second_ms - 1), step_ms, group_by))
-    rest = log.value(querier.totals(replace(sel, start_ms=second_ms), step_ms, group_by))
-    return log.result(Totals.together([first, replace(rest, step=rest.step + 1)]))
+        return totals_by_type(querier, sel, kinds, step_ms, group_by)
+    log, parts = QueryLog(), (replace(sel, end_ms=second_ms - 1), replace(sel, start_ms=second_ms))
+    pairs = zip(*(log.value(totals_by_type(querier, one, kinds, step_ms, group_by)) for one in parts), strict=True)
+    return log.result([Totals.together([first, replace(rest, step=rest.step + 1)]) for first, rest in pairs])
 
 
 def with_profiles(querier: Querier, sel: Selection) -> QueryResult[Selection]:
     """Narrow a selection to the time from the start of its first profile to the end of its last, if it has any."""
-    log = QueryLog()
+    assert sel.profile_type is not None
+    log, (start_ms, end_ms) = QueryLog(), querier.bounds(sel)
+    sel, kinds, hours = replace(sel, start_ms=start_ms, end_ms=end_ms), [sel.profile_type], (start_ms, end_ms)
 
     def filled(start_ms: int, end_ms: int) -> tuple[int, int]:
-        length_ms = end_ms - start_ms + 1
-        is_long = length_ms > LONG_RANGE_MS
-        step_ms = MS_PER_HOUR if is_long else max(1, length_ms // _SEARCH_STEPS)
-        totals = log.value(aligned_totals(querier, replace(sel, start_ms=start_ms, end_ms=end_ms), step_ms, ()))
-        starts = (origin_ms(start_ms, end_ms, step_ms) + np.unique(totals.step) * step_ms).tolist()
-        if not starts:
+        step_ms = max(1, (end_ms - start_ms) // _SEARCH_STEPS)
+        from_ms = start_ms + max(0, hours[0] - start_ms) // step_ms * step_ms
+        totals = log.value(querier.totals(replace(sel, start_ms=from_ms, end_ms=min(end_ms, hours[1])), step_ms, ()))
+        if not (starts := (from_ms + np.unique(totals.step) * step_ms).tolist()):
             return start_ms, end_ms
         # The last profile lasts about as long as the mean interval between profiles.
         lasts_ms = min(MS_PER_MINUTE, (starts[-1] - starts[0]) // (len(starts) - 1)) if starts[1:] else PROFILE_MS
-        first_ms, last_ms = max(start_ms, starts[0]), min(end_ms, starts[-1] + max(step_ms, lasts_ms) - 1)
-        if last_ms - first_ms >= LONG_RANGE_MS:
-            return filled(first_ms, starts[0] + step_ms - 1)[0], filled(starts[-1], last_ms)[1]
-        is_coarse = is_long or (step_ms > MS_PER_SECOND and 4 * (last_ms - first_ms) <= length_ms)
+        first_ms, last_ms = starts[0], min(end_ms, starts[-1] + max(step_ms, lasts_ms) - 1)
+        is_coarse = step_ms > MS_PER_SECOND and 4 * (last_ms - first_ms) <= end_ms - start_ms
         return filled(first_ms, last_ms) if is_coarse else (first_ms, last_ms)
 
-    start_ms, end_ms = filled(*querier.bounds(sel))
+    if end_ms - start_ms >= LONG_RANGE_MS:
+        [totals] = log.value(aligned_totals(querier, sel, kinds, MS_PER_HOUR, ()))
+        if not len(totals.step):
+            return log.result(sel)
+        starts = origin_ms(start_ms, end_ms, MS_PER_HOUR) + totals.step * MS_PER_HOUR
+        hours = max(start_ms, int(starts.min())), min(end_ms, int(starts.max()) + MS_PER_HOUR - 1)
+    if hours[1] - hours[0] >= LONG_RANGE_MS:
+        start_ms, end_ms = filled(hours[0], hours[0] + MS_PER_HOUR)[0], filled(hours[1] - MS_PER_HOUR, hours[1])[1]
+    else:
+        start_ms, end_ms = filled(start_ms, end_ms)
     return log.result(replace(sel, start_ms=start_ms, end_ms=end_ms))

@@ -37,6 +37,8 @@ class Scene:
     def of(self, sel, label):
         return QueryResult(tuple(self.releases), SourceReport(), 0)
 
+    successions = of
+
     def select_series(self, sel, step_ms, group_by, limit, average):
         times = {value: [NOW_MS + at * MINUTE_MS for at in minutes] for value, minutes in self.running.items()}
         lines = [TimeSeries((("version", value),), at, [1.0] * len(at)) for value, at in times.items()]

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, urlsplit
 import numpy as np
 import pytest
 
-from ingest.attention.releases import judge_releases
+from ingest.attention.releases import judge_releases, waiting_releases
 from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
 from ingest.releases.analysis.documents import comparison_document
 from ingest.releases.calls.statistics import read_call_stats
@@ -111,7 +111,7 @@ def test_a_harmless_release_passes(kind: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("views", [SITE, [ORDER], [STOCK]], ids=["site", "computes", "waits"])
-@pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 10)])
+@pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 50)])
 def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:
     found = [verdict(released(views, views, seconds, seed, busy=busy, replay=True)) for seed in range(2)]
     assert [one["sentence"] for one in found if one["verdict"] != "equal"] == []
@@ -162,6 +162,18 @@ def test_each_worse_route_has_a_finding_that_opens_its_line() -> None:
         ["GET", "/srv/views.py:91", "failed"],
         ["POST", "/srv/views.py:13", None],
     ]
+
+
+def test_a_release_that_follows_a_run_of_one_minute_is_waiting() -> None:
+    traffic = released(SITE, seconds=60)
+    querier, now_ms = traffic.stored()[0], traffic.start_ms + 120_000
+    known = judge_releases(querier, querier, Releases(querier, None), lambda *_: None, TENANT, "version", now_ms, {})
+    assert [one.text for one in waiting_releases(known, now_ms)] == ["shop 2 will be compared with 1 in 9 minutes."]
+
+
+def test_a_little_new_work_in_every_request_is_found() -> None:
+    found = verdict(released([plus(one, Work("is_robot", 7, 3, library="match")) for one in SITE]))
+    assert (found["handlers"][0]["name"], found["handlers"][0]["cause"]["line"]) == ("", 7)
 
 
 def test_statistics_agree_with_the_true_durations_of_uneven_pods() -> None:

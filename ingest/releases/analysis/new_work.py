@@ -1,0 +1,83 @@
+"""Finds work that a release added to a handler, where the CPU time per call alone is too noisy to be significant.
+
+The speed of a machine does not change a function's share of its handler, so few samples suffice to show new work.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.releases.analysis.call_changes import Cause, HandlerChange
+from ingest.releases.analysis.code_lines import PathValues, cause_at, grown_line
+from ingest.releases.analysis.permutation_test import F64, merged_rows
+from ingest.releases.analysis.significance import LEAST_STEPS, fisher_p_value
+
+#: A function's share of its handler must grow by this factor.
+_FACTOR: Final = 3.0
+#: It must add this fraction to the handler's CPU time.
+_LEAST_ADDED: Final = 0.08
+#: The CPU time that counts as one observation: a sample at the default rate.
+_SAMPLE_NS: Final = 10e6
+#: The significance level. It allows for a hundred functions.
+_LEVEL: Final = 1e-4
+#: Garbage collection runs wherever an object is allocated, and takes many samples in a row.
+_COLLECTION: Final = "[garbage collection]"
+_PERIODS: Final = 8
+#: New work of the whole service must be sampled in handlers that have this fraction of the calls.
+_MOST_CALLS: Final = 0.75
+
+
+class WorkSpread(NamedTuple):
+    """Where a function ran on the right side. Each array has two columns: its CPU time, and the handler's calls."""
+
+    steps: F64
+    handlers: F64
+    instance_fraction: float  #: of the instances that run it
+
+    @property
+    def is_general(self) -> bool:
+        """Whether the function runs most of the time, in most instances, and in most of the selected handlers."""
+        steps = self.steps[self.steps[:, 1] > 0]
+        if len(steps) < LEAST_STEPS or self.instance_fraction < 0.5:
+            return False
+        cpu_ns, calls = merged_rows(steps, _PERIODS).T
+        is_usual = cpu_ns / calls > 0.5 * self.steps[:, 0].sum() / calls.sum()
+        reach = np.average(self.handlers[:, 0] > 0, weights=self.handlers[:, 1])
+        return bool(is_usual.mean() > 0.5 and reach >= _MOST_CALLS)
+
+
+def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Cause | None:
+    """Return the line whose function takes a much larger share of a handler, unless the work only moved there."""
+    was, now = _by_function(before), _by_function(after)
+    old_ns, new_ns = sum(was.values()), sum(now.values())
+    grown = [one for one in now if one != NO_SITE.function and now[one] * old_ns > _FACTOR * was[one] * new_ns]
+    if not grown:
+        return None
+    function = max(grown, key=lambda one: now[one] - was[one])
+    added_ns = now[function] - was[function]
+    lost_ns = max((was[one] - now[one] for one in was if one != NO_SITE.function), default=0.0)
+    is_added = added_ns >= max(_LEAST_ADDED * change.left.cpu_ns, 2 * lost_ns)
+    left, right = (
+        (round(own_ns * side.calls / _SAMPLE_NS), round(all_ns * side.calls / _SAMPLE_NS))
+        for side, own_ns, all_ns in ((change.left, was[function], old_ns), (change.right, now[function], new_ns))
+    )
+    if (
+        not is_added
+        or 2 * (change.right.cpu_ns - change.left.cpu_ns) < added_ns
+        or fisher_p_value(left, right) > _LEVEL
+    ):
+        return None
+    site = grown_line(before, {path: ns for path, ns in after.items() if path.own.function == function})
+    return cause_at(site, after) if site else None
+
+
+def _by_function(values: PathValues) -> dict[str, float]:
+    found: dict[str, float] = defaultdict(float)
+    for path, value in values.items():
+        if path.leaf.function != _COLLECTION:
+            found[path.own.function] += value
+    return found
