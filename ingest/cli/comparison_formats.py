@@ -12,7 +12,7 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from ingest.cli.output import printable, table
-from ingest.profiles.calls import Handler
+from ingest.text.route_patterns import handler_title
 from ingest.text.units import quantity
 
 _MAX_ROWS: Final = 20
@@ -141,7 +141,7 @@ def _remarks(result: Mapping[str, Any]) -> list[str]:
 
 
 def _title(one: Mapping[str, Any]) -> str:
-    return Handler(*(one.get(name, "") for name in Handler._fields)).title
+    return handler_title(*(one.get(name, "") for name in ("label", "name", "method", "variant")))
 
 
 def _why(one: Mapping[str, Any]) -> str:

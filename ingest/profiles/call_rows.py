@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from ingest.profiles.calls import Handler
+from ingest.text.route_patterns import handler_title
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_SECOND
 
@@ -107,14 +107,14 @@ class HandlerCost:
         )
 
     @property
-    def handler(self) -> Handler:
-        """The route or task."""
-        return Handler(self.label, self.name, self.method, self.variant)
+    def key(self) -> tuple[str, str, str, str]:
+        """The fields of the row's ``Handler``. That class needs packages that a client does not install."""
+        return self.label, self.name, self.method, self.variant
 
     @property
     def title(self) -> str:
         """The handler's name. The name comes from profile data and is not escaped."""
-        return self.handler.title or "(all calls)"
+        return handler_title(*self.key) or "(all calls)"
 
     @property
     def figures(self) -> tuple[str, str, str, str]:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.route_patterns import readable_route
+from ingest.text.route_patterns import handler_title
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
@@ -64,8 +64,7 @@ class Handler(NamedTuple):
     @property
     def title(self) -> str:
         """The display name, such as ``GET /<path> (PostPage)``. It comes from profile data and is not escaped."""
-        name = readable_route(self.name) if self.label == LABEL_ROUTE else self.name
-        return " ".join(filter(None, (self.method, name, self.variant and f"({self.variant})")))
+        return handler_title(*self)
 
     @property
     def labels(self) -> dict[str, str]:

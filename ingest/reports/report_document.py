@@ -247,7 +247,7 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
         return style.url(per_call(replace(selection, matchers=(*selection.matchers, *handler.matchers))))
 
     rows: list[list[Content]] = [
-        [Text(style.escape(one.title), link(one.handler)), *one.figures, one.change_text] for one in listed
+        [Text(style.escape(one.title), link(Handler(*one.key))), *one.figures, one.change_text] for one in listed
     ]
     release = calls.release
     changed = "" if release is None else f"From {style.escape(release.before)} to {style.escape(release.value)}"

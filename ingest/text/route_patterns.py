@@ -40,3 +40,9 @@ def _group(name: str, text: str, quantifier: str) -> str:
     if quantifier:
         return "*"
     return f"({text})" if "|" in text else text
+
+
+def handler_title(label: str, name: str, method: str, variant: str) -> str:
+    """Return the display name of a route or task. ``label`` is the label whose value is ``name``."""
+    shown = readable_route(name) if label == "route" else name
+    return " ".join(filter(None, (method, shown, variant and f"({variant})")))

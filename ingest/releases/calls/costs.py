@@ -107,7 +107,7 @@ class CallCosts:
             selections.append(replace(sel, matchers=matchers, start_ms=start_ms, end_ms=end_ms))
         comparer = CallComparer(self._querier, self._counts, log, selections, sides)
         changes, notes = _changes(sides, sel.profile_type, comparer.compare(SMALLEST_CHANGE, finds_causes=False))
-        rows = tuple(replace(one, change=changes.get(one.handler)) for one in table.rows)
+        rows = tuple(replace(one, change=changes.get(Handler(*one.key))) for one in table.rows)
         return replace(table, rows=rows, release=release, notes=(*table.notes, *notes))
 
 
