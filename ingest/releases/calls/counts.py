@@ -260,7 +260,8 @@ class _Reader:
     ) -> dict[ProfileType, list[_Line]]:
         """Return the total of each profile type and label group in each step."""
         found = aligned_totals(self._querier, self._selection(None, matchers), kinds, self.empty.step_ms, group_by)
-        return dict(zip(kinds, map(self._lines, self.log.value(found)), strict=True))
+        totals = self.log.value(found)
+        return dict(zip(kinds, map(self._lines, totals), strict=True))
 
     def _lines(self, totals: Totals) -> list[_Line]:
         empty, groups = self.empty, totals.groups

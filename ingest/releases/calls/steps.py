@@ -60,7 +60,10 @@ def totals_by_type(
     for kind in kinds:
         pair = LABEL_PROFILE_TYPE, kind.id
         own = np.flatnonzero([pair in labels for labels in every.groups])
-        groups, rows = [tuple(one for one in every.groups[at] if one != pair) for at in own], np.isin(every.group, own)
+        groups, rows = (
+            [tuple(one for one in every.groups[at] if one != pair) for at in own.tolist()],
+            np.isin(every.group, own),
+        )
         group = np.searchsorted(own, every.group[rows])
         found.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
     return log.result(found)
@@ -82,7 +85,8 @@ def with_profiles(querier: Querier, sel: Selection) -> QueryResult[Selection]:
     """Narrow a selection to the time from the start of its first profile to the end of its last, if it has any."""
     assert sel.profile_type is not None
     log, (start_ms, end_ms) = QueryLog(), querier.bounds(sel)
-    sel, kinds, hours = replace(sel, start_ms=start_ms, end_ms=end_ms), [sel.profile_type], (start_ms, end_ms)
+    kinds, hours = [sel.profile_type], (start_ms, end_ms)
+    sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
 
     def filled(start_ms: int, end_ms: int) -> tuple[int, int]:
         step_ms = max(1, (end_ms - start_ms) // _SEARCH_STEPS)
