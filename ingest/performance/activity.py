@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
@@ -36,40 +37,41 @@ class ReleasePeriod(NamedTuple):
     end_ms: int
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True)
 class ServiceActivity:
     """The totals of one service and profile type over time."""
 
     #: By release, then by the start and exclusive end of a step. Steps differ in length.
     steps: dict[str, dict[tuple[int, int], int]] = field(default_factory=lambda: defaultdict(dict))
 
+    @cached_property
     def totals(self) -> list[tuple[tuple[int, int], int]]:
-        """Return the steps in time order, each with its sum over all releases."""
+        """The steps in time order, each with its sum over all releases."""
         found: Counter[tuple[int, int]] = Counter()
         for steps in self.steps.values():
             found.update(steps)
         return sorted(found.items())
 
-    @property
+    @cached_property
     def total(self) -> int:
         """The sum of all values."""
         return sum(sum(steps.values()) for steps in self.steps.values())
 
-    @property
+    @cached_property
     def interval_ms(self) -> int:
         """The usual time between profiles, or 0 if the steps are too long or too few to show it."""
-        steps = [step for step, _ in self.totals()]
+        steps = [step for step, _ in self.totals]
         finest = min(end - start for start, end in steps)
         gaps = [later - start for (start, end), (later, _) in pairwise(steps) if end - start == finest]
         return usual if (usual := median_low(gaps or [0])) > finest else 0
 
-    @property
+    @cached_property
     def period(self) -> tuple[int, int]:
         """The start of the first profile and the end of the last, which is taken to be as long as the others."""
-        steps = [step for step, _ in self.totals()]
+        steps = [step for step, _ in self.totals]
         return steps[0][0], max(steps[-1][1], steps[-1][0] + min(self.interval_ms, MS_PER_MINUTE))
 
-    @property
+    @cached_property
     def releases(self) -> list[ReleasePeriod]:
         """The named releases, newest first."""
         found = [ReleasePeriod(name, min(one)[0], max(one)[1]) for name, one in self.steps.items() if name]
@@ -79,11 +81,10 @@ class ServiceActivity:
         """Return the end times of each named release's steps, in ascending order."""
         return {name: sorted(end for _, end in steps) for name, steps in self.steps.items() if name}
 
-    def refine(self, step: tuple[int, int], finer: ServiceActivity) -> None:
-        """Replace a step with the finer steps that it consists of."""
-        for release, steps in finer.steps.items():
-            self.steps[release].pop(step, None)
-            self.steps[release].update(steps)
+    def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
+        """Return the activity with one step replaced by the finer steps that it consists of."""
+        steps = {name: {at: total for at, total in one.items() if at != step} for name, one in self.steps.items()}
+        return ServiceActivity(self.steps | {name: steps.get(name, {}) | one for name, one in finer.steps.items()})
 
 
 def aligned(sel: Selection, is_moving: bool = False) -> Selection:
@@ -108,14 +109,14 @@ def read_activity(reader: PageReader, sel: Selection, services: Collection[str])
     found = _read(reader, sel, services, step_ms)
     edges: dict[tuple[int, int], set[str]] = defaultdict(set)
     for name, one in found.items():
-        steps = [step for step, _ in one.totals()]
+        steps = [step for step, _ in one.totals]
         if step_ms > _FINE_MS and steps[-1][1] - steps[0][0] < _EXACT_STEPS * step_ms:
             edges[steps[0]].add(name)
             edges[steps[-1]].add(name)
     for step, names in edges.items():
         within = replace(sel, start_ms=step[0], end_ms=min(sel.end_ms, step[1] - 1))
         for name, finer in _read(reader, within, names, _FINE_MS).items():
-            found[name].refine(step, finer)
+            found[name] = found[name].refined(step, finer)
     return found
 
 

@@ -39,7 +39,7 @@ class TimeGrid:
             start_ms, unit_ms = start_ms // MS_PER_HOUR * MS_PER_HOUR, MS_PER_HOUR
         elif not interval_ms and end_ms <= service.activity.period[1]:
             # The last step of the activity is partial, and some uploads may be outstanding.
-            end_ms = service.activity.totals()[-1][0][0] - _USUAL_INTERVAL_MS // 2
+            end_ms = service.activity.totals[-1][0][0] - _USUAL_INTERVAL_MS // 2
         length_ms = max(1, end_ms - start_ms)
         least_ms = max(2 * (interval_ms or _USUAL_INTERVAL_MS), length_ms / _MOST_STEPS)
         longer_ms = unit_ms * -(-length_ms // (_MOST_STEPS * unit_ms))

@@ -125,7 +125,7 @@ def _memory(scope: ServiceScope) -> dict[str, Any]:
     activity = heap and read_activity(reader, replace(scope.now, profile_type=heap), [service.name])
     if not (heap and activity):
         return context
-    steps = [step for step, _ in activity[service.name].totals()]
+    steps = [step for step, _ in activity[service.name].totals]
     # Only between the first and the last step is the release certain to have run.
     is_running = service.memory is not None and scope.release == service.current.value
     first_ms, last_ms = steps[0][1], scope.now.end_ms if is_running else steps[-1][0]

@@ -82,7 +82,7 @@ def _is_young(one: ServiceSummary) -> bool:
 
 def _cpu_line(one: ServiceSummary) -> str:
     """Draw the CPU time from the steps that were already read, spreading each evenly over its length."""
-    grid, steps = TimeGrid.of(one), one.activity.totals()
+    grid, steps = TimeGrid.of(one), one.activity.totals
     ends = np.cumsum([total for _, total in steps], dtype=np.float64)
     times, sums = np.ravel([step for step, _ in steps]), np.repeat(np.append(0, ends), 2)[1:-1]
     values = np.diff(np.interp(grid.start_ms + grid.step_ms * np.arange(grid.steps + 1), times, sums))

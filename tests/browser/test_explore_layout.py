@@ -82,7 +82,7 @@ def test_a_phone_shows_filters_at_once_and_optional_controls_on_request(open_pag
     expect(page.locator("#service option:checked")).to_have_text("checkout")
     expect(page.locator("#type option:checked")).to_have_text("CPU")
     expect(page.locator("#labels .chip:visible")).to_have_text([re.compile("region = eu-west")])
-    for expander, control in (("Query", page.get_by_text(CPU, exact=True)), ("Options", page.locator("#export"))):
+    for expander, control in (("Query", page.get_by_label("Label selector")), ("Options", page.locator("#export"))):
         expect(control).to_be_hidden()
         page.get_by_role("button", name=expander, exact=True).click()
         expect(control).to_be_visible()

@@ -36,7 +36,7 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page.locator("#menu summary")).to_be_focused()
     expect(page.get_by_role("link", name="Limits")).to_be_hidden()
     page.keyboard.press("Enter")
-    assert names(3)[-1] == "Limits"
+    assert names(4)[-1] == "Limits"
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("/limits$"))
 
