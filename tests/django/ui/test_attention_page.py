@@ -13,7 +13,7 @@ from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.watch import AttentionState
 from ingest.wiring import processes
 from tests.support.reading.memory_sources import MemorySources
-from tests.support.site.fakes import FixedInbox
+from tests.support.site.fakes import FixedInbox, default_settings
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert(1)</script>"
@@ -22,7 +22,7 @@ HOSTILE = "<script>alert(1)</script>"
 @pytest.fixture
 def inbox() -> Iterator[FixedInbox]:
     made = FixedInbox()
-    with processes.override(inbox=made, querier=MemorySources().querier()):
+    with processes.override(inbox=made, querier=MemorySources().querier(), tenant_settings=default_settings()):
         yield made
 
 
