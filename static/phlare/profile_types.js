@@ -10,9 +10,8 @@ const TITLES = new Map(Object.entries({
   'mutex:delay': 'Lock wait time', 'mutex:contentions': 'Lock contentions', 'lock_hold:hold': 'Lock hold time', 'lock_hold:releases': 'Lock releases',
   'block:delay': 'Blocked time', 'block:contentions': 'Blocking events', 'goroutine:goroutine': 'Goroutines', 'goroutines:goroutine': 'Goroutines', 'exceptions:exceptions': 'Exceptions',
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
-  'call_durations:calls': 'Duration histogram (count)', 'call_durations:duration': 'Duration histogram (duration)',
-  'call_failures:failures': 'Failed calls (count)', 'call_failures:duration': 'Failed calls (duration)',
-  'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)', 'call_samples:calls': 'Recorded calls (count)',
+  'call_failures:failures': 'Failed calls',
+  'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
 }));
