@@ -44,9 +44,11 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
 #: An hour with this many fresh blocks is compacted before it ends.
 MANY = 20
+#: So is an hour with a third as many, if they fill a large block. Every query of a fleet reads each of them.
+SEVERAL = MANY // 3
 #: An hourly block of this size joins no further job of its hour. A busy hour is split into several such blocks anyway,
 #: and each job would rewrite all of them.
-LARGE_BYTES = 32 << 20
+LARGE_BYTES = 24 << 20
 #: How long hourly blocks are left alone after their day ends, because most queries cover the last few days.
 HOURS_STAY_NS = 2 * NS_PER_DAY
 #: Maximum input for a daily block. This bounds the wasted reads of a query for a single hour.
@@ -224,7 +226,8 @@ def _sources(
     fresh = [block for block in inside if block.level == level - 1]
     # A day is complete only once all its hours have been compacted.
     is_complete = is_over and not any(block.level < level - 1 for block in inside)
-    if not fresh or not (is_complete or (level == 2 and len(fresh) >= MANY)):
+    is_crowded = len(fresh) >= MANY or (len(fresh) >= SEVERAL and _size(fresh) >= 2 * LARGE_BYTES)
+    if not fresh or not (is_complete or (level == 2 and is_crowded)):
         return []
     chosen: list[CompactionCandidate] = []
     size_bytes = 0

@@ -113,16 +113,20 @@ class LocalBlocks:
     def trim_memory(self, tenant: str) -> None:
         """Update the recorded cache size of a tenant's blocks after a read.
 
-        If the total exceeds the limit, the caches of all blocks are cleared.
+        Above the limit, the caches of the oldest blocks are cleared until a quarter of the limit is free.
         """
         cached = sum(block.memory_bytes for block in self.of(tenant))
         if cached or tenant in self._read_bytes:  # queries for unknown tenants must not add entries
             self._read_bytes[tenant] = cached
         if sum(self._read_bytes.values()) > MAX_READ_MEMORY_BYTES:
-            for one in self._read_bytes:
-                for block in self.of(one):
+            blocks = [block for one in self._read_bytes for block in self.of(one)]
+            self._read_bytes, left_bytes = {}, MAX_READ_MEMORY_BYTES * 3 // 4
+            for block in sorted(blocks, key=lambda one: one.part_id, reverse=True):
+                left_bytes -= (size_bytes := block.memory_bytes)
+                if left_bytes < 0:
                     block.forget()
-            self._read_bytes.clear()
+                else:
+                    self._read_bytes[block.tenant] = self._read_bytes.get(block.tenant, 0) + size_bytes
 
     def to_upload(self) -> list[Block]:
         """Return the blocks that are not uploaded, oldest first."""

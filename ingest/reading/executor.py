@@ -256,6 +256,8 @@ class _Reader:
         rows = matching.rows()
         selection = self._selections[part.part_id]
         fingerprints = part.series.fingerprints()
+        if u64_bytes(np.sort(fingerprints[matching.series])) == selection.whole:
+            return matching, rows
         is_whole = np.zeros(len(fingerprints), np.bool_)
         is_whole[matching.series] = np.isin(fingerprints[matching.series], u64_column(selection.whole))
         mask = is_whole[rows.series]
@@ -389,7 +391,8 @@ class _Reader:
             counted += rows.profile_count
             return Totals.by_leaf(*keys, part, rows.row_index) if request.by_leaf else Totals.of_rows(*keys, rows.total)
 
-        totals = TotalsReply.of(Totals.together(self._over_profiles(read, request.labels, not request.by_leaf)))
+        tables = list(self._over_profiles(read, request.labels, not request.by_leaf))
+        totals = TotalsReply.of(tables[0] if len(tables) == 1 else Totals.together(tables))
         return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
 
     def _values(self) -> ReadReply:

@@ -32,8 +32,11 @@ class BlockFiles:
         self._profiles_footer: Any = None
         self.memory_bytes = 0
 
-    def open(self, path: str, *, memory_map: bool = True) -> Any:
-        """Open one file. Raises BlockDamagedError."""
+    def open(self, path: str) -> Any:
+        """Open one file. Raises BlockDamagedError.
+
+        Plain reads on the calling thread are faster for small row groups than a memory map or Arrow's I/O threads.
+        """
         entry, full = self.meta.file(path), self._directory / path
         footer = self._profiles_footer if path == schema.PROFILES else None
         with self.reading(path):
@@ -42,7 +45,7 @@ class BlockFiles:
             file = pq.ParquetFile(
                 full,
                 metadata=footer,
-                memory_map=memory_map,
+                pre_buffer=False,
                 page_checksum_verification=True,
                 read_dictionary=_DICTIONARIES.get(path),
             )

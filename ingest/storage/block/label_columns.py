@@ -61,6 +61,10 @@ class StoredLabels(ColumnarSeries):
 
     def _by_row_group(self, series: I64) -> Iterator[tuple[int, I64, I64]]:
         """Yield each row group with some of ``series``: its number, their positions, and their rows in the group."""
+        first = bisect_right(self._starts, series.min(initial=len(self))) - 1
+        if len(series) and series.max() < self._starts[first + 1]:
+            yield first, np.arange(len(series)), series - self._starts[first]
+            return
         groups = np.searchsorted(self._starts, series, side="right") - 1
         for group in np.flatnonzero(np.bincount(groups)).tolist():
             at = np.flatnonzero(groups == group)
@@ -108,10 +112,11 @@ class LabelMaps(ColumnarSeries):
         return [self.names[code] for code in distinct(self._name[is_wanted[self._row]])[0].tolist()]
 
     def column(self, name: str, series: I64) -> LabelColumn:
+        if name not in self.names:
+            return LabelColumn((), np.full(len(series), -1, np.int64))
         codes = np.full(len(self), -1, np.int64)
-        if name in self.names:
-            pairs = np.flatnonzero(self._name == self.names.index(name))
-            codes[self._row[pairs]] = self._value[pairs]
+        pairs = np.flatnonzero(self._name == self.names.index(name))
+        codes[self._row[pairs]] = self._value[pairs]
         return LabelColumn(self._values, codes[series])
 
 

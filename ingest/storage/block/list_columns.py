@@ -28,7 +28,7 @@ def flat_lists(lists: Any) -> tuple[I64, Any]:
     """Return the offsets and values of a list column as numpy arrays for kernels, avoiding a copy where possible."""
     rows = whole(lists)
     offsets = np.array(rows.offsets, np.int64)
-    flat = rows.flatten()
+    flat = rows.values[offsets[0] : offsets[-1]]
     if rows.null_count or flat.null_count:
         raise ValueError("a required column contains a null")
     if pa.types.is_fixed_size_binary(flat.type):

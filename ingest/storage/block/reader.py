@@ -253,9 +253,10 @@ class Block:
         whole = np.flatnonzero(is_whole & (np.diff(first_rows) > 0))
         if not len(whole):
             return row_index
+        stacks = self._row_bounds().stacks_of(int(row_index[0]), int(row_index[-1]))
         file = self._files.open(schema.STACKS)
         with self._files.reading(schema.STACKS):
-            known = np.searchsorted(kinds, add_totals(file, kinds[whole], node_self))
+            known = np.searchsorted(kinds, add_totals(file, kinds[whole], stacks, node_self))
         left = np.ones(len(row_index), np.bool_)
         for first, end in zip(places[known].tolist(), places[known + 1].tolist(), strict=True):
             left[first:end] = False
@@ -276,12 +277,8 @@ class Block:
             yield SampleRun(at, offset, count, samples.node, samples.value, samples.span, samples.trace)
 
     def row_groups(self) -> RowGroups:
-        """Return a reader that loads one row group at a time, for compaction.
-
-        The file is not memory-mapped, because the pages read from many large blocks would count towards the process's
-        RSS.
-        """
-        return RowGroups(self.meta, functools.partial(self._files.open, memory_map=False))
+        """Return a reader that loads one row group at a time, for compaction."""
+        return RowGroups(self.meta, self._files.open)
 
     def content(self) -> PartContent:
         """Load the whole block, with rows in (series, time, id) order."""
@@ -294,6 +291,7 @@ class Block:
             duration_ns, period = column(rest, "duration_ns", np.int64), column(rest, "period", np.int64)
         counts = np.concatenate([np.zeros(1, np.int64), *(np.diff(group.offsets) for group in groups)])
         nothing = np.zeros(0, np.uint32)
+        has_spans = any(len(one.span) for one in groups)  # ``resize`` gives zeros to the row groups without ids
         return PartContent(
             series=tuple(self.series.all_labels()),
             fingerprints=self.series.fingerprints(),
@@ -308,8 +306,12 @@ class Block:
             sample_offsets=np.cumsum(counts),
             sample_node=np.concatenate([nothing, *(group.node for group in groups)]),
             sample_value=np.concatenate([nothing.astype(np.int64), *(group.value for group in groups)]),
-            sample_span=np.concatenate([nothing.astype(np.uint64), *(group.span for group in groups)]),
-            sample_trace=np.concatenate([no_traces(), *(group.trace for group in groups)]),
+            sample_span=np.concatenate(
+                [nothing.astype(np.uint64), *(np.resize(one.span, len(one.node) * has_spans) for one in groups)]
+            ),
+            sample_trace=np.concatenate(
+                [no_traces(), *(np.resize(one.trace, (len(one.node) * self.meta.has_traces, 2)) for one in groups)]
+            ),
             label_sets=self.label_sets,
             groups=self.sample_groups(np.arange(len(columns.series))) if self.has_label_sets else None,
         )

@@ -14,10 +14,11 @@ import numpy as np
 
 from ingest.profiles.stacks.columns import I64, U32, U64
 from ingest.storage.block.row_groups import id_halves
+from ingest.storage.block.schema import STACK_IDS
 from ingest.storage.block.symbol_tables import column
 
 #: Default bounds for a column that has no statistics in the footer.
-_ANY_SERIES: Final = (0, 2**32 - 1)
+_ANY_INDEX: Final = (0, 2**32 - 1)
 _ANY_TIME: Final = (-(2**63), 2**63 - 1)
 _COLUMNS: Final = ["series_index", "time_ns", "profile_id", "total_value"]
 
@@ -47,6 +48,12 @@ class GroupBounds:
     last_series: I64
     first_ns: I64
     last_ns: I64
+    stacks: I64  #: int64[groups, 2], the lowest and the highest stack id
+
+    def stacks_of(self, first_row: int, last_row: int) -> range:
+        """Return a range that includes the stack ids of these rows and of those between them."""
+        first, end = np.searchsorted(self.starts, (first_row, last_row), side="right")
+        return range(self.stacks[first - 1 : end].min(), self.stacks[first - 1 : end].max() + 1)
 
     def matching(self, series: I64, start_ns: int, end_ns: int) -> list[int]:
         """Return the row groups that may contain rows of these series with ``start_ns <= time < end_ns``.
@@ -68,12 +75,13 @@ def group_bounds(metadata: Any, rows: int) -> GroupBounds:
     paths = [metadata.schema.column(number).path for number in range(metadata.num_columns)]
     series_at, time_at = paths.index("series_index"), paths.index("time_ns")
     groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]
-    series = np.array([_range_of(group.column(series_at), _ANY_SERIES) for group in groups], np.int64).reshape(-1, 2)
+    series = np.array([_range_of(group.column(series_at), _ANY_INDEX) for group in groups], np.int64).reshape(-1, 2)
     times = np.array([_range_of(group.column(time_at), _ANY_TIME) for group in groups], np.int64).reshape(-1, 2)
     starts = np.cumsum([0, *(group.num_rows for group in groups)]).astype(np.int64)
     if int(starts[-1]) != rows:
         raise ValueError(f"has {int(starts[-1])} rows, but meta.json says {rows}")
-    return GroupBounds(starts, series[:, 0], series[:, 1], times[:, 0], times[:, 1])
+    stacks = np.array([_range_of(group.column(paths.index(STACK_IDS)), _ANY_INDEX) for group in groups], np.int64)
+    return GroupBounds(starts, series[:, 0], series[:, 1], times[:, 0], times[:, 1], stacks)
 
 
 def _range_of(chunk: Any, otherwise: tuple[int, int]) -> tuple[int, int]:

@@ -27,8 +27,8 @@ class RowGroupSamples:
     offsets: I64  #: int64[rows+1]
     node: U32
     value: I64
-    span: U64  #: empty if not requested or not in the file
-    trace: U64  #: uint64[n, 2]; uint64[0, 2] if not requested or not in the file
+    span: U64  #: empty if not requested or not in the row group
+    trace: U64  #: uint64[n, 2]; uint64[0, 2] if not requested or not in the row group
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,8 +140,9 @@ def read_samples(
     file, with_traces = open_file(schema.PROFILES), with_traces and meta.has_traces
     with reading(meta.ulid, schema.PROFILES):
         names = ["stack_ids", "values"]
-        if meta.has_label_sets:
-            names += ["span_indexes"] * (schema.SPANS in meta.formats and (with_spans or with_traces))
+        if schema.SPANS in meta.formats and (with_spans or with_traces):
+            lists = column(file.read_row_group(group, ["span_list_id"], use_threads=False), "span_list_id", np.int64)
+            names += ["span_indexes"] * bool(lists.any())
         else:
             names += ["span_ids"] * (with_spans and "span_ids" in file.schema_arrow.names) + ["trace_ids"] * with_traces
         table = file.read_row_group(group, columns=[f"{name}.list.element" for name in names], use_threads=False)
@@ -161,7 +162,6 @@ def read_samples(
         trace = flat["trace_ids"][1] if "trace_ids" in flat else no_traces()
         if "span_indexes" not in flat:
             return RowGroupSamples(offsets, node, value, span, trace)
-        lists = column(file.read_row_group(group, ["span_list_id"], use_threads=False), "span_list_id", np.int64)
     with reading(meta.ulid, schema.SPANS):
         spans, traces = read_spans(open_file(schema.SPANS), lists, offsets, flat["span_indexes"][1])
     return RowGroupSamples(offsets, node, value, spans if with_spans else span, traces if with_traces else trace)

@@ -91,11 +91,11 @@ class TotalsWriter:
         self._samples, self._touched = 0, (len(self._sums), 0)
 
 
-def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
+def add_totals(file: Any, kinds: I64, stacks: range, node_self: I64) -> I64:
     """Add the precomputed stack totals of ``kinds`` to ``node_self``, and return the kinds for which totals are stored.
 
     A *kind* is a combination of service and profile type, and is identified by the index of its first series. ``file``
-    is the block's ``stacks.parquet``, opened for reading.
+    is the block's ``stacks.parquet``, opened for reading. ``stacks`` includes all stacks of these kinds.
     """
     paths = [file.schema.column(number).path for number in range(len(file.schema))]
     found = [np.zeros(0, np.int64)]
@@ -105,7 +105,8 @@ def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
     for number in range(file.num_row_groups):
         group = file.metadata.row_group(number)
         bounds = group.column(paths.index(schema.TOTALS_SERIES)).statistics
-        if bounds.has_min_max and np.any((kinds >= bounds.min) & (kinds <= bounds.max)):
+        is_near = first_stack < stacks.stop and stacks.start < first_stack + group.num_rows
+        if is_near and bounds.has_min_max and np.any((kinds >= bounds.min) & (kinds <= bounds.max)):
             lists = file.read_row_group(number, columns=[schema.TOTALS], use_threads=False)[schema.TOTALS]
             totals = _flat(lists.combine_chunks(), first_stack)
             wanted = np.isin(totals.series, kinds, kind="table")

@@ -72,7 +72,7 @@ class BlockIdentity:
     tenant: str
     owner: str
     created_at_ns: int
-    level: int = 1  #: level 1 sorts series by profile type, higher levels by service
+    level: int = 1  #: above level 1, each service has its own symbols
     sources: tuple[str, ...] = ()  #: empty = the block itself
     out_of_order: bool = False
     retention_rule: str = ""
@@ -113,7 +113,9 @@ def put_block(ulid: str, blocks: Path, files: Files, write: Callable[[Path], Blo
 
 def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> BlockMeta:
     by_service = identity.level > 1
-    series_order = _series_order(content, service_first if by_service else _type_first)
+    # Senders with sample labels have many small profile types. Changing their order would make compaction decode each
+    # row group of its sources once per service.
+    series_order = _series_order(content, service_first if by_service and content.label_sets is None else _type_first)
     new_series = np.empty(len(series_order), np.int64)
     new_series[series_order] = np.arange(len(series_order))
     row_series = new_series[content.row_series]

@@ -12,6 +12,7 @@ too much work for one job.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final
 
 import numpy as np
@@ -60,20 +61,34 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     BucketError if the bucket fails.
     """
     first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
+    metas = []
+    for ulid in neighbours:
+        with _skipped_if_unreadable(ulid):
+            metas.append(BlockMeta.from_json(bucket.get(block_key(prefix, ulid, META_FILE)), ulid))
+    if not metas:
+        return NO_ROWS
+    # Successive jobs of a busy hour overlap by only a few seconds.
+    first_ns = max(first_ns, min(one.min_time_ns for one in metas))
+    last_ns = min(last_ns, max(one.max_time_ns for one in metas))
     own = keys_of(sources, first_ns, last_ns)
     is_duplicate = np.zeros(len(own), np.bool_)
-    for ulid in neighbours if len(own) else ():
-        try:
-            shared = [keys[contains(own, keys)] for keys in _keys(*_open(bucket, prefix, ulid), first_ns, last_ns)]
-        except (ObjectNotFoundError, BlockDamagedError) as error:
-            log.warning("compaction_neighbour_skipped", block=ulid, problem=str(error))
-        else:
+    for meta in metas if len(own) else ():
+        with _skipped_if_unreadable(meta.ulid):
+            shared = [keys[contains(own, keys)] for keys in _keys(*_open(bucket, prefix, meta), first_ns, last_ns)]
             is_duplicate[np.searchsorted(own, np.concatenate([NO_ROWS, *shared]))] = True
     return own[is_duplicate]
 
 
+@contextmanager
+def _skipped_if_unreadable(ulid: str) -> Iterator[None]:
+    try:
+        yield
+    except (ObjectNotFoundError, BlockDamagedError) as error:
+        log.warning("compaction_neighbour_skipped", block=ulid, problem=str(error))
+
+
 def keys_of(blocks: Sequence[Block], first_ns: int, last_ns: int) -> RowKeys:
-    """Return the sorted distinct keys in the row groups that overlap a time range, whose ends are inclusive."""
+    """Return the sorted distinct keys of the rows in a time range, whose ends are inclusive."""
     merged, waiting = NO_ROWS, list[RowKeys]()
     for block in blocks:
         waiting += _keys(block.row_groups(), block.series.fingerprints(), first_ns, last_ns)
@@ -84,9 +99,9 @@ def keys_of(blocks: Sequence[Block], first_ns: int, last_ns: int) -> RowKeys:
     return merged
 
 
-def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:
+def _open(bucket: Bucket, prefix: str, meta: BlockMeta) -> tuple[RowGroups, U64]:
     """Return the row groups of a block in the bucket, and the fingerprints of its series."""
-    meta = BlockMeta.from_json(bucket.get(block_key(prefix, ulid, META_FILE)), ulid)
+    ulid = meta.ulid
 
     def parquet(name: str) -> Any:
         file = open_object(bucket, block_key(prefix, ulid, name), meta.file(name).size_bytes)
@@ -99,8 +114,9 @@ def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:
 
 
 def _keys(groups: RowGroups, fingerprints: U64, first_ns: int, last_ns: int) -> Iterator[RowKeys]:
-    """Yield the row keys of each row group that overlaps a time range. Both ends of the range are inclusive."""
+    """Yield the keys of the rows in a time range, by row group. Both ends of the range are inclusive."""
     for number, extent in enumerate(groups.extents):
         if extent.min_time_ns <= last_ns and extent.max_time_ns >= first_ns:
             rows = groups.rows(number)
-            yield row_keys(fingerprints[rows.series], rows.id_hi, rows.id_lo)
+            is_inside = (rows.time_ns >= first_ns) & (rows.time_ns <= last_ns)
+            yield row_keys(fingerprints[rows.series], rows.id_hi, rows.id_lo)[is_inside]

@@ -25,6 +25,7 @@ class LabelledSeries(ColumnarSeries):
         assert part.label_sets is not None
         self._senders: Series = part.series
         self._label_sets: Series = part.label_sets
+        self._sample_names = set(part.label_sets.label_names())
         self.sender = sender  #: index into the part's series
         self.label_set = label_set  #: index into the part's label sets
 
@@ -54,9 +55,11 @@ class LabelledSeries(ColumnarSeries):
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""
+        if name not in self._sample_names:
+            return self._senders.column(name, self.sender[series])
         own = self._senders.column(name, self.sender[series])
         lacking = np.flatnonzero(own.codes < 0)
-        if not (len(lacking) and can_label_samples(name)):
+        if not len(lacking):
             return own
         of_samples = self._label_sets.column(name, self.label_set[series[lacking]])
         if len(lacking) == len(series):

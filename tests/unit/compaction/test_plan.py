@@ -10,7 +10,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.compaction.plan import HOURS_BYTES, MANY, WINDOW_NS, CompactionCandidate, PlanLimits, plan_jobs, turn_ns
+from ingest.compaction.plan import (
+    HOURS_BYTES,
+    LARGE_BYTES,
+    MANY,
+    SEVERAL,
+    WINDOW_NS,
+    CompactionCandidate,
+    PlanLimits,
+    plan_jobs,
+    turn_ns,
+)
+from ingest.compaction.rebuild import RolledUpBlock, plan_rebuilds
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 SETTLE_NS = NS_PER_HOUR
@@ -181,3 +192,17 @@ def test_late_profiles_do_not_rewrite_their_day_each_time() -> None:
             pass
     assert model.written < 200 * 12
     assert len(model.profiles) < 40
+
+
+def test_a_busy_hour_is_compacted_early_without_rewriting_its_large_blocks() -> None:
+    fresh = [block(str(number), 1, 9.5, 9.6, LARGE_BYTES // 2) for number in range(SEVERAL)]
+    done = [block("large", 2, 9, 9.5, LARGE_BYTES), block("small", 2, 9, 9.5)]
+    bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
+    assert planned(fresh[1:] + done, 9.7, bounds=bounds) == []
+    assert planned(fresh + done, 9.7, bounds=bounds) == ["2: 0 1 2 3 4 5 small"]
+
+
+def test_large_gauge_roll_ups_are_rebuilt_only_after_their_hour_has_settled() -> None:
+    stale = [RolledUpBlock(block(str(job), 2, 9, 9.5, LARGE_BYTES), False, job) for job in range(2)]
+    bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
+    assert [len(plan_rebuilds(stale, (), DAY + hour * NS_PER_HOUR, bounds)) for hour in (10, 11)] == [0, 1]
