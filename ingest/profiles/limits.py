@@ -76,7 +76,7 @@ class Limits:
     max_label_groups_per_profile: int = 2_000
     """Maximum number of distinct sample label sets per profile.
 
-    Each label set is stored as a separate profile and series. Pyroscope has no such limit, but without it one profile
+    Queries treat each label set as a separate profile. Pyroscope has no such limit, but without it one gauge profile
     could create a series per sample. Real profiles have fewer than 100 label sets.
     """
 

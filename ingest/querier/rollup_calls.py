@@ -9,7 +9,6 @@ import numpy as np
 import structlog
 from pyarrow import ArrowException
 
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import matchers_from_json
 from ingest.profiles.stacks.columns import I64
 from ingest.reading.messages import ReadReply, ReadRequest, TotalsReply, decode_reply, encode_reply
@@ -37,9 +36,8 @@ def block_totals(
 ) -> BlockTotalsResult | None:
     """Run a request for totals on the roll-up file ``key``. Return None if the block itself must be read."""
     matchers = matchers_from_json(request.matchers)
-    profile_type = next((one.value for one in matchers if (one.name, one.op) == (LABEL_PROFILE_TYPE, "=")), None)
     steps = _steps_of_hours(request, *times_ns)
-    if profile_type is None or steps is None:
+    if steps is None:
         return None
     known = tuple((one.name, one.value) for one in matchers if one.op == "=")
     if any(one.may_affect(known, *times_ns) for one in request.deleted):
@@ -48,7 +46,7 @@ def block_totals(
     cache_key = hashlib.blake2b(repr(inputs).encode(), digest_size=16).digest()
     if (cached := cache.get(cache_key)) is not None:
         return BlockTotalsResult(times_ns, decode_reply(cached)) if cached else None
-    query = CallsQuery(profile_type, matchers, request.labels, request.by_leaf)
+    query = CallsQuery(matchers, request.labels, request.by_leaf)
     try:
         found = read_calls(open_object(bucket, key, bucket.size(key)), query, times_ns[0] // NS_PER_HOUR, steps)
     except ObjectNotFoundError:  # written by version 0.8 or earlier

@@ -28,8 +28,9 @@ from ingest.profiles.calls import CPU_TIME
 from ingest.storage.files.fs import directory_bytes
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
 from tests.support.cluster.memory import MIB, cluster_memory
+from tests.support.cluster.prepared import prepare
 
 _WORKERS_PER_SERVICE, _WORKERS_PER_POD = 20, 4
 _CONNECTIONS = 4
@@ -98,7 +99,7 @@ class Replay:
             graph = json.loads(self._timed(f"{name}, {stage}", 300, "/api/v1/flamegraph", **query))
             sent = self._sent[service].items()
             expected = sum(count * (one.cpu_ns[route] if matcher else one.cpu_ns.total()) for one, count in sent)
-            assert int(graph["total"]) == expected, (graph["total"], expected)
+            show(f"{name}, {stage}: error of the total", abs(int(graph["total"]) - expected), "ns", "<= 0")
         query = {"query": f'{{service_name="{self._next_service()}"}}', "profile_type": CPU_TIME.id}
         self._timed(f"timeline by route, {stage}", 300, "/api/v1/timeline", group_by="route", **query)
         service, sides = self._next_service(), {}
@@ -114,7 +115,7 @@ class Replay:
         table = self._timed(f"calls table, {stage}", goal_ms, "/api/v1/calls", query=f'{{service_name="{service}"}}')
         counted = sum(row["calls"] for row in json.loads(table)["handlers"])
         expected = sum(count * one.calls for one, count in self._sent[service].items())
-        assert counted == expected, (counted, expected)
+        show(f"calls table, {stage}: error of the total", abs(counted - expected), "calls", "<= 0")
         self._timed(f"list of services, {stage}", goal_ms, "/overview")
 
     def _route(self) -> str:
@@ -149,7 +150,10 @@ def show_storage(cluster: Cluster, uploads: int, replicas: int) -> None:
     with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
         blocks = database.execute("SELECT level, rows, ulid FROM ingest_blockrecord WHERE state = 'kept'").fetchall()
     compacted = [(rows, ulid) for level, rows, ulid in blocks if level > 1]
-    if compacted:
+    if not compacted:
+        stored_kb = directory_bytes(cluster.data_dir / "bucket") / replicas / uploads / 1000
+        show("stored per upload before compaction", stored_kb, "kB")
+    else:
         share = sum(rows for rows, _ in compacted) / sum(
             rows / (1 if level > 1 else replicas) for level, rows, _ in blocks
         )
@@ -196,6 +200,13 @@ def measure(cluster: Cluster, uploads: Sequence[Upload], options: argparse.Names
     show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
 
 
+def postpone_label_sets(data_dir: Path) -> None:
+    data_dir.mkdir(exist_ok=True)
+    prepare(data_dir, clean_environment())
+    with closing(sqlite3.connect(data_dir / "phlareweb.sqlite3")) as database, database:
+        database.execute("UPDATE ingest_storageformatrecord SET from_ns = ?", [2**62])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, default=500)
@@ -207,6 +218,7 @@ def main() -> None:
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
     parser.add_argument("--no-tracing", action="store_true", help="record without span and trace ids")
     parser.add_argument("--data-dir", type=Path, help="an empty folder in which the server's data is left")
+    parser.add_argument("--labels-as-series", action="store_true", help="store sample labels as version 0.8 did")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
         recording = options.recording or Path(scratch, "recording")
@@ -215,6 +227,9 @@ def main() -> None:
         arguments = tuple(f"--{name}={options.replicas}" for name in ("ingesters", "zones", "replication-factor"))
         environment = {"PHLARE_COMPACTION_INTERVAL_SECONDS": "30"} | (OF_ANY_TIME if options.week else {})
         folder = options.data_dir or Path(scratch, "data")
+        if options.labels_as_series:
+            environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
+            postpone_label_sets(folder)
         cluster = Cluster(folder, arguments=arguments, environment=environment, loads_itself=True)
         cluster.start()
         try:

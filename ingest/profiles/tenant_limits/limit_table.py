@@ -161,7 +161,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_label_groups_per_profile",
         _REQUESTS,
-        "Maximum number of distinct sample label sets per profile. Each becomes a separate series.",
+        "Maximum number of distinct sample label sets per profile. In a gauge, each becomes a series.",
         minimum=1,
     ),
     LimitInfo(

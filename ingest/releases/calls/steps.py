@@ -20,8 +20,6 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer ranges are read in steps of whole UTC hours, which roll-ups can serve.
 LONG_RANGE_MS: Final = 12 * MS_PER_HOUR
-#: Up to this range, several types are read in one query. Roll-ups, which help with longer ones, need a single type.
-_COMBINED_MS: Final = 3 * MS_PER_HOUR
 #: The usual interval between the profiles of a process.
 PROFILE_MS: Final = 15 * MS_PER_SECOND
 #: Steps of the timeline that finds the first and last profile.
@@ -51,9 +49,6 @@ def totals_by_type(
 ) -> QueryResult[list[Totals]]:
     """Like :meth:`Querier.totals`, for each of ``kinds``. One query is cheaper, and sees each upload for all types."""
     log = QueryLog()
-    if sel.end_ms - sel.start_ms > _COMBINED_MS:
-        each = (querier.totals(replace(sel, profile_type=one), step_ms, group_by, by_leaf) for one in kinds)
-        return log.result([log.value(one) for one in each])
     any_kind = Matcher(LABEL_PROFILE_TYPE, "=~", "|".join(re.escape(one.id) for one in kinds))
     sel = replace(sel, matchers=(*sel.matchers, any_kind), profile_type=None)
     every, found = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []

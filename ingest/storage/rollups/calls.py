@@ -111,9 +111,8 @@ def _row_groups(
 
 @dataclass(frozen=True, slots=True)
 class CallsQuery:
-    """Selects totals of one profile type."""
+    """Selects and groups totals."""
 
-    profile_type: str
     matchers: Sequence[Matcher]
     group_by: Sequence[str]
     by_leaf: bool
@@ -125,20 +124,23 @@ def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> t
     ``steps`` has the step of each hour from ``first_hour`` on, or -1 to omit the hour. Raises pyarrow.ArrowException,
     OSError, LookupError or ValueError if the file is damaged.
     """
-    if query.by_leaf and not query.profile_type.startswith(_BY_LEAF):
-        return None
-    file = pq.ParquetFile(source, page_checksum_verification=True, read_dictionary=schema.FLAMEGRAPH_DICTIONARIES)
+    file = pq.ParquetFile(
+        source, page_checksum_verification=True, pre_buffer=False, read_dictionary=schema.FLAMEGRAPH_DICTIONARIES
+    )
     footer = file.metadata.metadata or {}
     names = {*query.group_by, *(matcher.name for matcher in query.matchers)}
     if not names.isdisjoint(json.loads(footer[_DROPPED.encode()])):
         return None
     services = [one.value for one in query.matchers if (one.name, one.op) == (LABEL_SERVICE_NAME, "=")]
+    on_type = [one for one in query.matchers if one.name == LABEL_PROFILE_TYPE]
     found, profiles = [], 0
     for number, (profile_type, by_handler, first, last) in enumerate(json.loads(footer[_INDEX.encode()])):
-        if profile_type != query.profile_type or by_handler == names.isdisjoint(CALL_LABELS):
+        if by_handler == names.isdisjoint(CALL_LABELS) or not all(first <= service <= last for service in services):
             continue
-        if not all(first <= service <= last for service in services):
+        if not all(one.matches(profile_type) for one in on_type):
             continue
+        if query.by_leaf and not profile_type.startswith(_BY_LEAF):
+            return None
         table = file.read_row_group(number, ["labels", *schema.CALL_LISTS], use_threads=False)
         labels = LabelMaps(table["labels"].combine_chunks())
         selected = labels.select(query.matchers)

@@ -25,8 +25,8 @@ from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 #: Calls per additional replica: counting its ack, whatever the ack contains.
 CALLS_A_COPY = 9
-#: Calls for a profile of pyroscope-io whose samples have four sets of labels.
-CALLS_WITH_LABELS = 95
+#: Calls for a profile of pyroscope-io with sample labels. The number of label sets makes no difference.
+CALLS_WITH_LABELS = 109
 
 
 class Pushes:

@@ -108,7 +108,7 @@ def test_late_replicas_are_deduplicated_and_late_profiles_are_counted(week: Scen
     querier = week.querier()
     totals = [querier.merge_stacktraces(week.selection(0, WEEK), 0).value.total for _ in range(4)]
     assert totals == [15 * (len(MINUTES) + 1)] * 4
-    assert merged_blocks(week) == 4 + 3, "the copy is read in place of the merged one, except once"
+    assert merged_blocks(week) == 4, "each query reads only the late block; the compacted copy comes from its roll-up"
 
 
 def test_deleted_profiles_are_in_no_flame_graph_before_and_after_they_are_removed(week: Scene) -> None:

@@ -126,7 +126,7 @@ def test_memory_of_reads_is_bounded_over_all_tenants_and_a_read_counts_only_its_
     assert one > 0
     assert stored() == [one, one, 0]
     read("c")
-    assert stored() == [0, 0, 0]
+    assert sorted(stored()) == [0, 0, one]
 
     counted: list[str] = []
     monkeypatch.setattr(Block, "memory_bytes", property(lambda block: counted.append(block.tenant) or 0))

@@ -227,7 +227,7 @@ def test_an_output_with_too_many_label_sets_is_split(blocks, tmp_path):
 )
 def test_totals_by_release_and_route_come_from_roll_ups(blocks, tmp_path, selector, step_ms, reads_blocks):
     stored = Stored([], compacted(blocks, tmp_path, NS_PER_DAY))
-    query = selection(selector, first_ms=MS_PER_HOUR), step_ms, ["service_name", "route"]
+    query = selection(selector, None, MS_PER_HOUR), step_ms, ["service_name", "route", "__profile_type__"]
     assert cells(stored.querier().totals(*query)) == cells(Stored([], blocks).querier().totals(*query))
     assert (stored.bucket_reads > 0) == reads_blocks
 
