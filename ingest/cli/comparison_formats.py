@@ -63,7 +63,8 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
     is_open = result["verdict"] in ("unsure", "load") or result.get("not_compared")
-    mark = "❌" if limit.exceeded(result) else "❔" if is_open else "✅"
+    passed = "❔" if is_open else "⚠️" if result["verdict"] == "slower" else "✅"
+    mark = "❌" if limit.exceeded(result) else passed
     first, *others = result.get("lines") or [result["sentence"]]
     lead = f"{_LOAD} " if result["verdict"] == "load" else ""
     lines = [f"{mark} {lead}{_marked_sentence(first, result)}"]

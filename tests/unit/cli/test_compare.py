@@ -66,6 +66,10 @@ def test_a_change_that_may_be_load_says_so_first_and_gets_no_tick() -> None:
     assert 'skipped="1"' in as_junit(result, limit)
 
 
+def test_a_regression_below_the_threshold_gets_no_tick() -> None:
+    assert as_markdown(comparison(finding("cart", 2), verdict="slower"), Limit("+", 5)).startswith("⚠️")
+
+
 def test_base_and_head_accept_a_selector_or_a_timestamp(sent_parameters: dict[str, str]) -> None:
     words = ["compare", "--service", "web", "--from", "now-10m", "--base", "1700000000", "--head", '{version="2"}']
     assert CliRunner().invoke(cli, words).exit_code == 1
