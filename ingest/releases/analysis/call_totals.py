@@ -53,6 +53,8 @@ class CallSide(NamedTuple):
     instances: CallTotals
     histograms: Sequence[DurationHistogram]  #: empty ones if the profiler sends neither durations nor failures
     cpu_ns: float  #: the total of the side, including the time outside calls
+    #: Each handler's queries per call including the warm-up; None if ``steps`` includes it.
+    whole_queries: F64 | None = None
 
     @property
     def calls(self) -> F64:
@@ -75,6 +77,19 @@ class CallSide(NamedTuple):
         """Return each handler's mean per call, or 0 if it has no calls."""
         return self.steps.per_call(measure).overall
 
+    @property
+    def reported_queries(self) -> F64:
+        """Each handler's queries per call, as shown to users.
+
+        A call that spans the end of the warm-up loses its first queries with the dropped step. If that can explain the
+        difference, the mean of the whole side is the exact one.
+        """
+        mean = self.mean(Measure.QUERIES)
+        if self.whole_queries is None:
+            return mean
+        is_split = np.abs(self.whole_queries - mean) * self.calls < self.whole_queries + 0.5
+        return np.where(is_split, self.whole_queries, mean)
+
     def total(self, measure: Measure) -> float:
         """Return the whole side's total of a measure."""
         return self.cpu_ns if measure is Measure.CPU else float(self.steps.per_call(measure).numerators.sum())
@@ -86,7 +101,8 @@ class CallSide(NamedTuple):
     def of(self, handlers: Mask) -> CallSide:
         """Return the side with only some of its handlers."""
         histograms = list(compress(self.histograms, handlers))
-        return CallSide(self.steps.of(handlers), self.instances.of(handlers), histograms, self.cpu_ns)
+        queries = None if self.whole_queries is None else self.whole_queries[handlers]
+        return CallSide(self.steps.of(handlers), self.instances.of(handlers), histograms, self.cpu_ns, queries)
 
     def without_warm_up(self) -> CallSide:
         """Drop each handler's first step if its calls were much dearer, as when they import code and fill caches."""
@@ -95,4 +111,5 @@ class CallSide(NamedTuple):
         usual_ns = Ratios(cpu_ns * ~is_first, calls * ~is_first).overall * (calls * is_first).sum(axis=0)
         is_dearer = (cpu_ns * is_first).sum(axis=0) > np.maximum(_WARM_UP_FACTOR * usual_ns, usual_ns + _WARM_UP_NS)
         is_dropped = is_first & is_dearer & ((calls > 0).sum(axis=0) > LEAST_STEPS)
-        return self._replace(steps=CallTotals(*(one * ~is_dropped for one in self.steps)))
+        steps = CallTotals(*(one * ~is_dropped for one in self.steps))
+        return self._replace(steps=steps, whole_queries=self.mean(Measure.QUERIES))

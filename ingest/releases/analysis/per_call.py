@@ -193,7 +193,7 @@ def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
     return MeanCall(
         round(side.calls.sum()),
         mean[Measure.CPU],
-        mean[Measure.QUERIES],
+        float(np.average(side.reported_queries, weights=mix)),
         mean[Measure.SQL_TIME],
         mean[Measure.DURATION] or None,
         failure_rate=mean[Measure.FAILURES] if side.has_outcomes.all() else None,
