@@ -113,7 +113,7 @@ class Replay:
     def time_tables(self, stage: str, goal_ms: int) -> None:
         service = self._next_service()
         table = self._timed(f"calls table, {stage}", goal_ms, "/api/v1/calls", query=f'{{service_name="{service}"}}')
-        counted = sum(row["calls"] for row in json.loads(table)["handlers"])
+        counted = sum(row["per_call"]["calls"] for row in json.loads(table)["handlers"])
         expected = sum(count * one.calls for one, count in self._sent[service].items())
         show(f"calls table, {stage}: error of the total", abs(counted - expected), "calls", "<= 0")
         self._timed(f"list of services, {stage}", goal_ms, "/overview")
