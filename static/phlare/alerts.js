@@ -122,7 +122,7 @@ function show([alerts, { data: { groups } }, { receivers, is_known: isKnown, may
   showAlerts(alerts);
   fill('rules', rules);
   fill('receivers', receivers.map((one) => receiverRow(one, isAdmin)));
-  $('nobody').hidden = getsAlerts(receivers) || !isKnown;
+  $('no-receivers').hidden = getsAlerts(receivers) || !isKnown;
   $('new-alert').hidden = !isAdmin;
   $('new-receiver').hidden = !mayAdd;
   $('lag').textContent = lagText(groups);

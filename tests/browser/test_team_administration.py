@@ -140,7 +140,7 @@ def test_alerts_are_created_sent_silenced_and_deleted(page: Page) -> None:
         expect(page.locator("#silences")).to_be_hidden()
         button(page, "Delete #backend").click()
         button(page, "Delete").click()
-        expect(page.locator("#nobody")).to_be_visible()
+        expect(page.locator("#no-receivers")).to_be_visible()
 
 
 def test_a_ci_token_is_created_used_and_revoked(page: Page, server: Cluster) -> None:

@@ -211,7 +211,7 @@ def _is_time(profile: _Profile) -> bool:
 
 
 def _count(profile: _Profile) -> ValueKind | None:
-    """Return what a profile without a unit counts according to its name, unless that is time or unknown."""
+    """Infer the sample type of a profile without a unit from its name, unless that is time or unknown."""
     if profile.unit != "none" or _is_time(profile):
         return None
     words = re.sub("[_-]", " ", _FROM_PATH.sub("", profile.name[:100].lower()))

@@ -98,7 +98,7 @@ def further_causes(comparison: Comparison) -> list[FunctionChange]:
 
 
 def caveat(comparison: Comparison, escape: Escape = str) -> str:
-    """Return what the comparison could not judge, or "" if it judged everything."""
+    """Return the limitations of the comparison, or "" if it has none."""
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
     if comparison.verdict is ComparisonVerdict.LOAD:
         notes.insert(0, "Without call counts per route, a handler that got slower as a whole looks the same.")

@@ -180,7 +180,7 @@ class ThreadSampler:
 
 
 def _evidence(delay_ns: int, used_ns: int) -> Evidence:
-    """Return what the sampler's wait for the GIL and a thread's CPU time in this round say about the thread."""
+    """Classify a thread by its CPU time in this round and the sampler's wait for the GIL."""
     interval_ns = sys.getswitchinterval() * 1e9
     if not IS_FREE_THREADED and delay_ns < interval_ns:
         return Evidence.BLOCKED

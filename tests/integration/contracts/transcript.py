@@ -38,7 +38,7 @@ class Step(msgspec.Struct, omit_defaults=True, kw_only=True):
     result: Any = None
 
     def result_of(self, code: int, output: bytes) -> dict[str, Any]:
-        """Return what is recorded of a response, or of a command's exit code and standard output."""
+        """Return the transcript entry for a response, or for a command's exit code and standard output."""
         text = output.decode(errors="replace")
         if self.mentions:
             return {"code": code, "output": {one: True for one in self.mentions if one in text}}
