@@ -15,10 +15,10 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import chain
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Any
 
@@ -44,7 +44,7 @@ from ingest.profiles.pprof.gunzip import claimed_bytes as claimed_size
 from ingest.profiles.prepare import PreparedGroup, PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
-from ingest.profiles.record.identity import group_id_texts, id_text
+from ingest.profiles.record.identity import GroupIds, id_text
 from ingest.profiles.stacks.columns import Labels
 from ring.core.quorum import QuorumOutcome
 
@@ -340,32 +340,28 @@ class Distributor:
             CURRENT_BUDGET.reset(token)
 
     def _read_all(self, job: _Job, is_batched: bool) -> None:
-        limits, budget = job.known[0].limits, job.budget
+        limits = job.known[0].limits
         remaining_bytes = limits.ingestion_body_limit_bytes
-        job.read_ns = now_ns = self._now_ns()
+        job.read_ns, label_sets_from_ns = self._now_ns(), self._label_sets_from_ns()
+        # Each step runs for all profiles before the next step, so that its code stays in the CPU's caches. A large push
+        # holds only one decompressed profile at a time.
+        inflated = _inflate_all(job, is_batched)
         items = []
-        for index, known in enumerate(job.known):
-            for number, raw in enumerate(job.series[index].profiles):
-                data = known.labels if isinstance(known.labels, Rejection) else inflate_profile(raw, limits)
-                if is_batched and budget.inflated_bytes > MAX_BATCHED_INFLATED_BYTES:
-                    job.defer()
-                    return
-                if isinstance(data, Rejection) and budget.remaining_bytes(limits.max_decompression_ratio) < 0:
-                    job.reject(_over_budget(budget, limits))
-                    return
-                blank = ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw))
-                item = _read(blank, data, known, now_ns, self._label_sets_from_ns())
-                remaining_bytes -= item.result.raw_bytes
-                if remaining_bytes < 0:
-                    job.reject(_too_many_bytes(limits))
-                    return
-                items.append(item)
-                if item.prepared is None:
-                    continue
-                if self._series is not None and self._has_new_series(item, item.prepared.groups, known, self._series):
-                    job.new_items.append(item)
-                else:
-                    self._place(job, item, item.prepared)
+        for blank, data in list(inflated) if is_batched else inflated:
+            items.append(_read(blank, data, job.known[blank.series], job.read_ns, label_sets_from_ns))
+            remaining_bytes -= items[-1].result.raw_bytes
+            if remaining_bytes < 0:
+                job.reject(_too_many_bytes(limits))
+                return
+        if job.is_deferred or job.rejection is not None:
+            return
+        registered: list[_Item] = []
+        for item in items:
+            if item.prepared is not None:
+                known = job.known[item.result.series]
+                is_new = self._series and self._has_new_series(item, item.prepared.groups, known, self._series)
+                (job.new_items if is_new else registered).append(item)
+        self._place(job, registered)
         job.items = items
 
     @staticmethod
@@ -399,22 +395,47 @@ class Distributor:
             mine = {index: rejections[first + index] for index in range(count) if first + index in rejections}
             if mine:
                 _leave_out(item, mine)
-            if item.prepared is not None:
-                self._place(job, item, item.prepared)
             first += count
+        self._place(job, items)
 
-    def _place(self, job: _Job, item: _Item, prepared: FastPathProfile | PreparedProfile) -> None:
-        """Encode one record for each distinct replica set of a profile's groups."""
-        sets: list[ReplicaSet] = []
-        for found in self._placement.replica_sets(job.tenant, item.placements):
-            if isinstance(found, NoReplicaSet):
-                item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, found.message)
+    def _place(self, job: _Job, items: Sequence[_Item]) -> None:
+        """Look up the replica sets of all groups at once, and encode the records."""
+        if placements := [one for item in items for one in item.placements]:
+            found = iter(self._placement.replica_sets(job.tenant, placements))
+            for item in items:
+                if item.prepared is not None:
+                    _encode(job, item, item.prepared, list(islice(found, len(item.placements))))
+
+
+def _inflate_all(job: _Job, is_batched: bool) -> Iterator[tuple[ItemResult, bytes | Rejection]]:
+    """Yield a blank result and the content of each profile. Stops if it has to defer or reject the push."""
+    limits, budget = job.known[0].limits, job.budget
+    for index, known in enumerate(job.known):
+        for number, raw in enumerate(job.series[index].profiles):
+            data = known.labels if isinstance(known.labels, Rejection) else inflate_profile(raw, limits)
+            if is_batched and budget.inflated_bytes > MAX_BATCHED_INFLATED_BYTES:
+                job.defer()
                 return
-            sets.append(found)
-        for target, groups in _by_set(prepared.groups, sets):
-            write = Write(prepared.record(job.tenant, job.read_ns, groups), target, job.wait)
-            job.writes.append(write)
-            item.parts.append(_Part(write, groups))
+            if isinstance(data, Rejection) and budget.remaining_bytes(limits.max_decompression_ratio) < 0:
+                job.reject(_over_budget(budget, limits))
+                return
+            yield ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), data
+
+
+def _encode(
+    job: _Job, item: _Item, prepared: FastPathProfile | PreparedProfile, targets: Sequence[ReplicaSet | NoReplicaSet]
+) -> None:
+    """Encode one record for each distinct replica set of a profile's groups."""
+    sets: list[ReplicaSet] = []
+    for found in targets:
+        if isinstance(found, NoReplicaSet):
+            item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, found.message)
+            return
+        sets.append(found)
+    for target, groups in _by_set(prepared.groups, sets):
+        write = Write(prepared.record(job.tenant, job.read_ns, groups), target, job.wait)
+        job.writes.append(write)
+        item.parts.append(_Part(write, groups))
 
 
 def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[ReplicaSet, Sequence[Any]]]:
@@ -473,11 +494,11 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
 
 def _stored(
     groups: Sequence[FastPathGroup | PreparedGroup], label_sets: Sequence[LabelSet]
-) -> tuple[tuple[str, ...], int, int]:
+) -> tuple[Collection[str], int, int]:
     """Return the profile ids of the groups, their number of samples, and the number of series that queries see."""
     if not groups:
         return (), 0, 0
-    ids = group_id_texts(groups[0].profile_id, label_sets) if label_sets else tuple(map(id_text, map(_ID, groups)))
+    ids = GroupIds(groups[0].profile_id, label_sets) if label_sets else tuple(map(id_text, map(_ID, groups)))
     return ids, sum(map(_SAMPLES, groups)), len(ids) * len(groups[0].sample_types)
 
 

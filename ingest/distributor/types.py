@@ -6,7 +6,7 @@ which are five times faster to create than frozen dataclasses.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from enum import StrEnum
 from operator import attrgetter
 from types import MappingProxyType
@@ -46,7 +46,7 @@ class ItemResult(NamedTuple):
     outcome: Outcome
     reason: Reason | None = None  #: set unless stored
     message: str = ""  #: for the sender; set if it was rejected, failed or repaired
-    profile_ids: tuple[str, ...] = ()  #: UUID texts; several when sample labels split the profile
+    profile_ids: Collection[str] = ()  #: UUID texts; several when sample labels split the profile
     samples: int = 0  #: samples stored, over all splits
     series_count: int = 0  #: stored series the profile was split into
     raw_bytes: int = 0  #: decompressed size; the received size if it was rejected earlier

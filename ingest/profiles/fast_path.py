@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -52,6 +53,7 @@ _IS_AWAITED = OptionalKernels(DIRECT_KERNELS)
 _CACHE_SIZE, _MAX_CACHED_BYTES = 16_384, 1024
 #: Records with more groups are not cached: their combination of labels rarely repeats.
 _MAX_CACHED_GROUPS = 8
+_NAMES, _ENCODED = attrgetter("names"), attrgetter("encoded")
 
 
 class FastPathGroup(NamedTuple):
@@ -92,8 +94,7 @@ class FastPathProfile:
         kinds = tuple(zip(labels, types, periods, strict=True))
         texts = (_cached_texts if has_few_texts else _texts)(tenant, kinds, numbers)
         if self.label_sets:
-            chosen = np.zeros((len(self.label_sets), 2), np.int64)
-            chosen[:, 0], chosen[0, 1] = np.arange(len(chosen)), len(labels[0])
+            chosen = _all_groups(len(self.label_sets), len(labels[0]))
             texts = chosen, *with_label_sets(TextColumns(*texts[1:]), len(labels[0]), self.label_sets)
             ids *= len(chosen)
         lengths = np.zeros(len(Counts._fields), np.int64)
@@ -111,6 +112,14 @@ def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tu
 
 
 _cached_texts = lru_cache(_CACHE_SIZE)(_texts)
+
+
+@lru_cache(256)
+def _all_groups(count: int, label_count: int) -> I64:
+    """Return ``chosen`` for ``pack_record``, for groups of which only the first carries the labels of the series."""
+    chosen = np.zeros((count, 2), np.int64)
+    chosen[:, 0], chosen[0, 1] = np.arange(count), label_count
+    return chosen
 
 
 class FastPathDecoder:
@@ -215,11 +224,11 @@ class FastPathDecoder:
         if limits.ingestion_relabeling_rules or max(map(len, encoded)) > longest:
             return ()
         label_sets = decode_label_sets(encoded)
-        for names in {one.names for one in label_sets}:
-            count = len({*dict(sender), *filter(can_label_samples, names)} - {""})
-            if count != len(sender) + len(names) or count > limits.max_label_names_per_series:
+        sender_names = tuple(dict(sender))
+        for names in set(map(_NAMES, label_sets)):
+            if not _can_extend(sender_names, names, limits.max_label_names_per_series):
                 return ()
-        return label_sets if len({one.encoded for one in label_sets}) == len(label_sets) else ()
+        return label_sets if len(set(map(_ENCODED, label_sets))) == len(label_sets) else ()
 
     def _cached_series(self, texts: bytes, is_gauge: bool) -> StoredSeries | None:
         return (_known_series if len(texts) + self._label_bytes <= _MAX_CACHED_BYTES else _series)(
@@ -236,6 +245,12 @@ class FastPathDecoder:
 
 _series = FastPathDecoder.series
 _known_series = lru_cache(_CACHE_SIZE)(_series)
+
+
+@lru_cache(256)
+def _can_extend(sender: tuple[str, ...], names: tuple[str, ...], limit: int) -> bool:
+    """Return whether sample labels with these names can be added to a sender's labels as they are."""
+    return len({*sender, *filter(can_label_samples, names)} - {""}) == len(sender) + len(names) <= limit
 
 
 def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:

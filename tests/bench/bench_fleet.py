@@ -135,10 +135,13 @@ class Replay:
         return body
 
 
-def server_cpu_seconds(cluster: Cluster) -> float:
-    """Return the CPU time of all server processes, including those that have exited."""
-    root = psutil.Process(cluster.supervisor_pid)
-    return sum(sum(one.cpu_times()[:4]) for one in (root, *root.children(recursive=True)))
+def server_cpu_seconds(cluster: Cluster) -> Counter[str]:
+    """Return the CPU time of all server processes by role, including processes that have exited."""
+    root, seconds = psutil.Process(cluster.supervisor_pid), Counter()
+    roles = {pid: role for role, pids in cluster.processes().items() for pid in pids}
+    for one in (root, *root.children(recursive=True)):
+        seconds[roles.get(one.pid, "up")] += sum(one.cpu_times()[:4])
+    return seconds
 
 
 def wait_for_compaction(cluster: Cluster) -> None:
@@ -183,8 +186,9 @@ def measure(cluster: Cluster, uploads: Sequence[Upload], options: argparse.Names
             "workers",
             f">= {options.workers}",
         )
-        cpu_ms = (server_cpu_seconds(cluster) - cpu_before) / count * 1e3
-        show("server CPU per upload", cpu_ms, "ms", "<= 8" if options.replicas == 1 else "")
+        used = server_cpu_seconds(cluster) - cpu_before
+        roles = ", ".join(f"{role} {seconds / count * 1e3:.2f}" for role, seconds in used.most_common())
+        show("server CPU per upload", used.total() / count * 1e3, "ms", "<= 8" if options.replicas == 1 else "", roles)
         replay.time_graphs("heads and blocks")
         replay.time_tables("heads and blocks", 1000)
     cluster.manage("flush")
@@ -230,7 +234,7 @@ def main() -> None:
         if options.labels_as_series:
             environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
             postpone_label_sets(folder)
-        cluster = Cluster(folder, arguments=arguments, environment=environment, loads_itself=True)
+        cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
         cluster.start()
         try:
             measure(cluster, load(recording), options)

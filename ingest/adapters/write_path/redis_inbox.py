@@ -137,7 +137,7 @@ class RedisInbox:
         for tenant, tallies in by_tenant.items():
             at_ms = max(tally.latest.at_ms for _, tally in tallies)
             arguments: list[Any] = [tenant, at_ms, *self._bounds, INBOX_PREFIX]
-            for cause, tally in tallies:
+            for cause, tally in _retained(tallies, self._bounds[0]):
                 arguments += (row_key(cause), int(cause.is_trouble), tally.count, tally.first_ms)
                 arguments.append(encode_document(cause, tally.latest))
             self._write_script(keys=[*inbox_keys(tenant), INBOXES_KEY], args=arguments, client=pipeline)
@@ -199,6 +199,14 @@ class RedisInbox:
             if document is not None and count is not None and first_ms is not None:
                 rows.append(Row(sequence, int(count), int(first_ms), document))
         return rows
+
+
+def _retained(tallies: list[tuple[Cause, Tally]], max_rows: int) -> list[tuple[Cause, Tally]]:
+    """Return the last ``max_rows`` rows of each index. The same write would evict the others."""
+    indexes: tuple[list[int], list[int]] = [], []
+    for position, (cause, _) in enumerate(tallies):
+        indexes[cause.is_trouble].append(position)
+    return [tallies[position] for position in sorted(indexes[0][-max_rows:] + indexes[1][-max_rows:])]
 
 
 def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]:

@@ -22,8 +22,9 @@ from ingest.profiles.stacks.columns import Labels
 #: ``Retry-After`` value used when the distributor does not provide one.
 _DEFAULT_RETRY_AFTER_SECONDS = 2
 
-#: Capacity of the cache of parsed labels, and the size of the largest label set that is cached.
-_MAX_SERIES, _MAX_LABEL_BYTES = 4096, 4096
+#: Capacity of the cache of parsed labels, and the size of the largest label set that is cached. A profiled Python
+#: process needs about ten entries.
+_MAX_SERIES, _MAX_LABEL_BYTES = 16_384, 1024
 
 #: Maximum number of items listed in an error message. The rest are only counted.
 _MAX_NAMED = 20

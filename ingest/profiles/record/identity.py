@@ -7,7 +7,7 @@ deduplicated everywhere: in heads, WALs, blocks and query results.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from hashlib import blake2b
 from operator import attrgetter
 
@@ -50,11 +50,24 @@ def labelled_profile_id(series: blake2b, time_ns: int, label_sets: Sequence[Labe
     return profile_id_in(series, time_ns, *divmod(total % 2**128, 2**64))
 
 
-def group_id_texts(profile_id: bytes, label_sets: Sequence[LabelSet]) -> tuple[str, ...]:
-    """Return the ids under which queries see the groups of a profile, formatted like :func:`id_text`."""
-    prefix, _, last = id_text(profile_id).rpartition("-")
-    bits = int(last, 16)
-    return tuple([f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in label_sets])
+class GroupIds(Collection[str]):
+    """The ids under which queries see the groups of a profile. They are formatted lazily: few responses list them."""
+
+    __slots__ = ("_label_sets", "_profile_id")
+
+    def __init__(self, profile_id: bytes, label_sets: Sequence[LabelSet]) -> None:
+        self._profile_id, self._label_sets = profile_id, label_sets
+
+    def __len__(self) -> int:
+        return len(self._label_sets)
+
+    def __iter__(self) -> Iterator[str]:
+        prefix, _, last = id_text(self._profile_id).rpartition("-")
+        bits = int(last, 16)
+        return (f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in self._label_sets)
+
+    def __contains__(self, text: object) -> bool:
+        return text in iter(self)
 
 
 def series_digest(tenant: str, labels: Labels) -> blake2b:

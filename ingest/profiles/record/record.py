@@ -93,7 +93,7 @@ _NO_I64 = np.zeros(0, np.int64)
 _NO_U32 = np.zeros(0, np.uint32)
 _NO_U8 = np.zeros(0, np.uint8)
 _NO_TRACES = no_traces()
-_NAME_AND_UNIT = attrgetter("name", "unit")
+_ENCODED = attrgetter("encoded")
 
 
 class PackedPush(NamedTuple):
@@ -151,12 +151,13 @@ def encode_record(
 
 def with_label_sets(first: TextColumns, label_count: int, label_sets: Sequence[LabelSet]) -> TextColumns:
     """Extend the string columns of a record's first group by the other groups' types, and by all label sets."""
-    encoded = BETWEEN_SETS.join([one.encoded for one in label_sets])
-    refs = bytearray(first.refs.data) + first.refs[2 * label_count :].tobytes() * (len(label_sets) - 1)
+    encoded = BETWEEN_SETS.join(map(_ENCODED, label_sets))
+    refs = bytearray(first.refs.tobytes())
+    refs += refs[8 * label_count :] * (len(label_sets) - 1)
     return TextColumns(
-        text_lengths=np.array([*first.text_lengths.tolist(), len(encoded)], np.uint32),
-        refs=np.frombuffer(refs, np.uint32),
-        text_bytes=np.frombuffer(first.text_bytes.tobytes() + encoded, np.uint8),
+        np.frombuffer(bytearray(first.text_lengths.tobytes()) + len(encoded).to_bytes(4, "little"), np.uint32),
+        np.frombuffer(refs, np.uint32),
+        np.frombuffer(first.text_bytes.tobytes() + encoded, np.uint8),
     )
 
 
@@ -165,7 +166,7 @@ def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
     pairs: list[tuple[str, str]] = []
     for labels, sample_types, period_type in kinds:
         pairs += labels
-        pairs += map(_NAME_AND_UNIT, (*sample_types, period_type))
+        pairs += (*sample_types, period_type)
     # Avoid a Python loop over the strings, because a profile with sample labels has hundreds of strings.
     named = list(itertools.chain.from_iterable(pairs))
     numbers = dict(zip(dict.fromkeys([tenant, *named]), itertools.count()))

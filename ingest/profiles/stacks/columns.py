@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from itertools import pairwise
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -89,8 +90,7 @@ class Symbols:
         return [whole[a:b].decode("utf-8", "replace") for a, b in pairwise(offsets)]
 
 
-@dataclass(frozen=True, slots=True)
-class SampleType:
+class SampleType(NamedTuple):
     """Name and unit of one value column, e.g. ``cpu`` and ``nanoseconds``."""
 
     name: str

@@ -126,7 +126,8 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
     label_sets = None if content.label_sets is None else LabelSetWriter(content.label_sets)
     totals = TotalsWriter(_kinds(content, series_order)[:-1], symbols.node_count) if by_service else None
     profiles = _ProfilesWriter(content, row_series, node_map, totals, label_sets)
-    samples = profiles.write(directory, _row_groups(content.sample_counts, row_order, cuts))
+    level = schema.COMPRESSION_LEVEL if by_service or label_sets is None else schema.FAST_COMPRESSION_LEVEL
+    samples = profiles.write(directory, _row_groups(content.sample_counts, row_order, cuts), level)
     tables = {schema.SERIES: _series_table(content, series_order, row_series), **symbol_tables(symbols)}
     if label_sets is not None:
         tables |= {
@@ -138,7 +139,7 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
     symbol_groups = symbol_cuts(symbols) if by_service else {}
     for path, table in tables.items():
         most_rows = ROW_GROUP_LABELS if "labels" in table.schema.names else MOST_ROWS if by_service else None
-        with _parquet_writer(directory / path, table.schema) as writer:
+        with _parquet_writer(directory / path, table.schema, level) as writer:
             for start, end in pairwise([0, *symbol_groups.get(path, ()), table.num_rows]):
                 writer.write_table(table.slice(start, end - start), row_group_size=most_rows)
     rows = {path: table.num_rows for path, table in tables.items()} | {schema.PROFILES: len(row_order)}
@@ -254,15 +255,15 @@ class _ProfilesWriter:
             return LABEL_SETS_TRACES_FORMATS
         return LABEL_SETS_SPANS_FORMATS if self._with_spans else LABEL_SETS_FORMATS
 
-    def write(self, directory: Path, row_groups: Iterator[I64]) -> int:
+    def write(self, directory: Path, row_groups: Iterator[I64], compression_level: int) -> int:
         """Write the file and return the number of samples in it."""
         table_schema = schema.profiles_schema(self._with_spans, self._with_traces, self._label_sets is not None)
         count = 0
         with ExitStack() as files:
-            writer = files.enter_context(_parquet_writer(directory / schema.PROFILES, table_schema))
+            writer = files.enter_context(_parquet_writer(directory / schema.PROFILES, table_schema, compression_level))
             if schema.SPANS in self.formats:
-                spans = files.enter_context(_parquet_writer(directory / schema.SPANS, schema.SPANS_SCHEMA))
-                self.spans = SpanWriter(spans)
+                spans = _parquet_writer(directory / schema.SPANS, schema.SPANS_SCHEMA, schema.FAST_COMPRESSION_LEVEL)
+                self.spans = SpanWriter(files.enter_context(spans))
             for rows in row_groups:
                 samples = self._arranged(self._content.picked(rows))
                 if self._totals is not None:
@@ -344,11 +345,13 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
 
 
 @contextmanager
-def _parquet_writer(path: Path, table_schema: Any) -> Iterator[Any]:
+def _parquet_writer(path: Path, table_schema: Any, level: int) -> Iterator[Any]:
     """Open a Parquet writer for ``path``. The file name determines the column encodings."""
     with (
         pa.output_stream(str(path), compression=None, buffer_size=_WRITE_BYTES) as sink,
-        pq.ParquetWriter(sink, table_schema, **_writer_options(path.name, table_schema)) as writer,
+        pq.ParquetWriter(
+            sink, table_schema, compression_level=level, **_writer_options(path.name, table_schema)
+        ) as writer,
     ):
         yield writer
 
@@ -359,7 +362,6 @@ def _writer_options(file: str, table_schema: Any) -> dict[str, Any]:
     names = set(_leaves(table_schema))
     return {
         "compression": "zstd",
-        "compression_level": 1 if file == schema.SPANS else schema.COMPRESSION_LEVEL,
         "use_dictionary": [column for column in schema.DICTIONARIES[file] if column in names],
         "column_encoding": {column: kind for column, kind in schema.ENCODINGS[file].items() if column in names},
         "data_page_version": "1.0",

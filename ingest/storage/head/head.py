@@ -7,6 +7,7 @@ import threading
 from collections.abc import Sequence
 from enum import StrEnum
 from itertools import compress
+from operator import attrgetter
 
 import numpy as np
 
@@ -190,7 +191,7 @@ class Head:
             self._label_sets.add((), 0)
         known = self._label_set_ids
         try:
-            return np.array([known[one.fingerprint] for one in label_sets], np.uint32)
+            return np.fromiter(map(known.__getitem__, map(attrgetter("fingerprint"), label_sets)), np.uint32)
         except KeyError:
             for one in label_sets:
                 if one.fingerprint not in known:

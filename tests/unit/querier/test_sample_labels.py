@@ -13,7 +13,7 @@ from ingest.profiles.fast_path import FastPathDecoder
 from ingest.profiles.labels.selector import matchers_to_json, parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import NEVER_NS, prepare_message
-from ingest.profiles.record.identity import group_id_texts, id_text
+from ingest.profiles.record.identity import GroupIds, id_text
 from ingest.profiles.record.record import decode_packed, decode_record, encode_record
 from ingest.profiles.retention_rules import periods_of
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
@@ -263,7 +263,7 @@ def test_a_group_has_the_same_id_in_the_push_response_in_queries_and_in_sql(tmp_
     with phlareweb.open(tmp_path) as archive:
         totals = dict(archive.sql("SELECT profile_id, sum(total_value) FROM profiles GROUP BY ALL").fetchall())
 
-    assert set(map(id_text, totals)) == set(group_id_texts(prepared.groups[0].profile_id, prepared.label_sets))
+    assert set(map(id_text, totals)) == set(GroupIds(prepared.groups[0].profile_id, prepared.label_sets))
     for profile_id, total in totals.items():
         one = replace(selection(kind=None), choice=SampleFilter(profile_ids=(profile_id,)))
         [line] = querier.select_series(one, 10**9, (), None, False, ExemplarKind.INDIVIDUAL).value
