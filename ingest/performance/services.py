@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ingest.performance.activity import ServiceActivity, read_activity, step_of
+from ingest.performance.memory import read_memory
 from ingest.performance.reader import PageReader, including, release_of
 from ingest.profiles.calls import CALL_DURATION, CALLS, COUNT_NAMES, CPU_TIME, QUERIES, QUERY_DURATION, Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
@@ -166,10 +167,7 @@ def _read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
 
 def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:
     for kind, names in _by_type({name: [one.memory] for name, one in types.items() if one.memory}).items():
-        at_end = replace(including(sel, names), profile_type=kind, start_ms=sel.end_ms)
-        for line in reader.log.value(reader.querier.select_series(at_end, 1, (LABEL_SERVICE_NAME,), None, False)):
-            if (name := label_value(line.labels, LABEL_SERVICE_NAME)) in names:
-                yield name, line.values[-1]
+        yield from read_memory(reader, replace(sel, profile_type=kind), names).items()
 
 
 def _read_current(

@@ -453,7 +453,7 @@ class Querier:
         """Return the request with the time weighting that the selection needs, if any."""
         if not (sel.is_gauge or sel.over_duration):
             return request
-        return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * NS_PER_MS)
+        return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * NS_PER_MS, sel.look_back_ms * NS_PER_MS)
 
     def _metadata(
         self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE

@@ -48,13 +48,13 @@ _NO_IDS: Final = np.zeros(0, np.uint64)
 _NO_TIMES: Final = np.zeros(0, np.int64)
 
 
-def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int) -> ReadRequest:
+def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int, look_back_ns: int = 0) -> ReadRequest:
     """Return a copy of the request that weights rows by time.
 
     A gauge profile is weighted by the time for which its values are valid. Other profiles are weighted by their
     duration.
     """
-    back_ns, ahead_ns = (LOOK_BACK_NS, LOOK_AHEAD_NS) if is_gauge else (MAX_GAP_NS, MAX_GAP_NS)
+    back_ns, ahead_ns = (look_back_ns or LOOK_BACK_NS, LOOK_AHEAD_NS) if is_gauge else (MAX_GAP_NS, MAX_GAP_NS)
     start_ns, end_ns = max(request.start_ns - back_ns, -_MAX_NS), min(request.end_ns + ahead_ns, _MAX_NS)
     whole = Coverage.from_pairs([request.start_ns, request.end_ns]).to_bytes()
     weighting = TimeWeighting(is_gauge, request.matchers, start_ns, end_ns, now_ns)

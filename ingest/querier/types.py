@@ -39,6 +39,8 @@ class Selection:
     #: outside. For a gauge, the validity interval takes the place of the duration. If false, a cumulative profile
     #: counts entirely at its timestamp, and a range that contains no timestamps is empty.
     over_duration: bool = False
+    #: If set, gauge profiles from longer than this before the range are not read, although they might still be valid.
+    look_back_ms: int = 0
 
     @property
     def is_gauge(self) -> bool:

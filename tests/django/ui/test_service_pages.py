@@ -180,3 +180,15 @@ def test_figures_that_were_not_recorded_are_unknown_rather_than_zero(page: GetPa
 )
 def test_the_cost_per_call_page_redirects_to_its_service(client: Client, query: str, target: str) -> None:
     assert client.get("/calls", {"from": "now-6h", "query": query})["Location"] == target
+
+
+@pytest.mark.parametrize(("old_pod_until", "expected"), [(59, "100 MiB"), (60, "180 MiB"), (55, "80 MiB")])
+def test_memory_does_not_add_a_pod_to_the_pod_that_it_replaced(tmp_path: Path, old_pod_until: int, expected: str):
+    profiles = []
+    for pod, minutes, size in (("old", range(50, old_pod_until), 100 * MIB), ("new", [59], 80 * MIB)):
+        for minute in minutes:
+            profiles += uploads(NEW | {"memory": [(own(20), (size, size))]}, minute, {}, pod=pod, version="1.5")
+    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, profiles)
+        home = deployment.get("/overview", {"from": START_MS, "until": END_MS}).decode()
+    assert figures(home, "shop 1.5")["memory"] == expected
