@@ -56,6 +56,7 @@ class BlockRef(msgspec.Struct, array_like=True, frozen=True):
     prefix: str  #: key prefix of its files in the bucket
     size_bytes: int
     owner: str = ""  #: the ingester that wrote it; empty for compacted blocks, which have no replicas
+    series: int = 0  #: 0 if unknown
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):

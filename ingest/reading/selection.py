@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from ingest.profiles.labels.sample_labels import can_label_samples
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.reading.messages import ReadRequest
@@ -105,11 +106,12 @@ class MatchingRows:
     def _needs_sample_labels(self, names: Collection[str] | None) -> bool:
         if not (self._part.has_label_sets and len(self.series)):
             return False
-        return names is None or len(self._undecided) > 0 or has_sample_labels(self._part, self.series, names)
+        return len(self._undecided) > 0 or has_sample_labels(self._part, self.series, names)
 
     def _split(self, rows: Rows, with_totals: bool) -> Iterator[tuple[SplitRows, Rows]]:
-        for split in split_rows(self._part, rows):
-            groups = split.rows(split.series.select(self._matchers if len(self._undecided) else ()), with_totals)
+        matchers = [one for one in self._matchers if len(self._undecided) and can_label_samples(one.name)]
+        for split in split_rows(self._part, rows, matchers):
+            groups = split.rows(split.series.select(matchers), with_totals)
             yield split, self._with_ids(self._deletions.groups(split.series, groups))
 
     def _with_ids(self, rows: Rows) -> Rows:

@@ -5,7 +5,7 @@ A worker handles one slice at a time, so the slice size determines how long othe
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar
 
@@ -17,11 +17,11 @@ from ingest.profiles.record.record import decode_stack_profile, encode_stack_pro
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighted_sum import merge_weighted
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
 
 T = TypeVar("T")
 
-#: Maximum blocks and stored bytes per slice. A larger block gets its own slice. Larger slices make short queries wait
+#: Maximum blocks and selected bytes per slice. A larger block gets its own slice. Larger slices make short queries wait
 #: longer behind long queries; ``make bench ARGS=shared_reads`` measures this.
 SLICE_BLOCKS = 4
 SLICE_BYTES = 2 << 20
@@ -41,7 +41,7 @@ def sliced(request: ReadRequest) -> list[ReadRequest]:
     selections = {part.part_id: part for part in request.parts}
     slices = []
     most = (LIGHT_TIMES * SLICE_BLOCKS, LIGHT_BYTES) if request.op in LIGHT else (SLICE_BLOCKS, SLICE_BYTES)
-    runs = list(_runs(request.blocks, *most))
+    runs = list(_runs(request.blocks, selections, *most))
     request = request.shared_by(len(runs))
     for blocks in runs:
         parts = [selections[block.part_id] for block in blocks if block.part_id in selections]
@@ -107,16 +107,26 @@ def _coverage(replies: Sequence[ReadReply]) -> bytes:
     return Coverage.union(Coverage.from_bytes(reply.coverage) for reply in found).to_bytes()
 
 
-def _runs(blocks: Sequence[BlockRef], most_blocks: int, most_bytes: int) -> Iterator[list[BlockRef]]:
+def _runs(
+    blocks: Sequence[BlockRef], selections: Mapping[str, PartSelection], most_blocks: int, most_bytes: int
+) -> Iterator[list[BlockRef]]:
     run: list[BlockRef] = []
     size_bytes = 0
     for block in blocks:
-        if run and (len(run) == most_blocks or size_bytes + block.size_bytes > most_bytes):
+        more_bytes = _selected_bytes(block, selections.get(block.part_id))
+        if run and (len(run) == most_blocks or size_bytes + more_bytes > most_bytes):
             yield run
             run, size_bytes = [], 0
         run.append(block)
-        size_bytes += block.size_bytes
+        size_bytes += more_bytes
     yield run
+
+
+def _selected_bytes(block: BlockRef, selection: PartSelection | None) -> int:
+    """Estimate how much of a block a selection reads, from its share of the series."""
+    if selection is None or selection.row_fingerprint or not block.series:
+        return block.size_bytes
+    return block.size_bytes * len(u64_column(selection.whole)) // block.series
 
 
 def _all(lists: Iterable[list[T]]) -> list[T]:

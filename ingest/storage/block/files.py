@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import xxhash
 
@@ -43,7 +44,7 @@ class BlockFiles:
             if footer is None and footer_checksum(full) != entry.footer_xxh64:
                 raise ValueError("the footer does not match meta.json")
             file = pq.ParquetFile(
-                full,
+                pa.OSFile(str(full)),  # given a path, Arrow would first look for its file system
                 metadata=footer,
                 pre_buffer=False,
                 page_checksum_verification=True,

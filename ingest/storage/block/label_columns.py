@@ -56,6 +56,8 @@ class StoredLabels(ColumnarSeries):
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""
+        if len(self._starts) == 2:
+            return self._row_group(0).column(name, series)
         pieces = [(at, self._row_group(group).column(name, rows)) for group, at, rows in self._by_row_group(series)]
         return pieces[0][1] if len(pieces) == 1 else LabelColumn.overlaid(len(series), pieces)
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 
 from ingest.profiles.coverage import ranges
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block import schema
 from ingest.storage.block.files import BlockFiles
@@ -28,7 +30,7 @@ _COLUMN_OF_LABEL: Final = {
 }
 _TEXTS: Final = ("profile_type", "service_name")
 _NUMBERS: Final = ("series_index", "rows", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
-_SERIES_BYTES: Final = 56  # the digest and the codes of the two texts
+_SERIES_BYTES: Final = 64  # the digest, the codes of the two texts, and the cached selection
 
 
 class BlockSeries(StoredLabels):
@@ -56,8 +58,17 @@ class BlockSeries(StoredLabels):
                 column(table, profiles, np.int64),
             )
             self._check_distinct()
+        self._selected: tuple[tuple[Matcher, ...], I64] = (), np.arange(len(self))
         self.memory_bytes += _SERIES_BYTES * len(self)
         self.memory_bytes += sum(sys.getsizeof(text) + 8 for values, _ in self._texts.values() for text in values)
+
+    def select(self, matchers: Sequence[Matcher]) -> I64:
+        """Return the matching series. The last result is cached, because a query reads digests and then rows."""
+        key, (last_key, series) = tuple(matchers), self._selected
+        if key != last_key:
+            series = super().select(matchers)
+            self._selected = key, series
+        return series.copy()
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""

@@ -23,7 +23,10 @@ _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.f
 
 def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
     """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
-    profile, node_map = merged_by_name(part, row_index)
+    node_self = np.zeros(part.node_count, np.int64)
+    for run in part.runs(row_index, False, False):
+        add_rows(run.node, run.value, run.offset, run.count, node_self)
+    profile, node_map = merged_by_name(part, node_self)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
     names = function_names(profile.symbols)
     is_outermost = outermost(parents, node_names)
@@ -42,11 +45,8 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     return profile, _without_small(names, _added(np.concatenate(found)))
 
 
-def merged_by_name(part: SampleSource, row_index: I64) -> tuple[StackProfile, U32]:
-    """Return the rows merged by function name, and the map from the part's nodes to the merged profile's nodes."""
-    node_self = np.zeros(part.node_count, np.int64)
-    for run in part.runs(row_index, False, False):
-        add_rows(run.node, run.value, run.offset, run.count, node_self)
+def merged_by_name(part: SampleSource, node_self: I64) -> tuple[StackProfile, U32]:
+    """Merge the values of a part's nodes by function name. Also return each node's number in the merged profile."""
     # ``symbols_for`` may renumber nodes. Passing each node's old number as its value reveals the mapping.
     numbers = np.where(node_self != 0, np.arange(len(node_self)), 0)
     symbols, numbers = part.symbols_for(numbers)

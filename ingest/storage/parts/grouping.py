@@ -18,10 +18,11 @@ _SLOTS_PER_KEY: Final = 8
 
 def distinct(keys: Integers) -> tuple[I64, I64]:
     """Return the distinct keys in ascending order, and the index of each key among them. Keys are not negative."""
+    keys = keys.astype(np.int64, copy=False)  # indexing would convert them twice
     slots = int(keys.max(initial=0)) + 1
     if slots > _SLOTS_PER_KEY * len(keys):
         found, index = np.unique(keys, return_inverse=True)
-        return found.astype(np.int64, copy=False), index
+        return found, index
     is_present = np.zeros(slots, np.bool_)
     is_present[keys] = True
     present = np.flatnonzero(is_present)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
@@ -35,6 +36,14 @@ class LabelledSeries(ColumnarSeries):
         member, series = group_rows((distinct(sender)[1], distinct(label_set)[1]), len(sender))
         return cls(part, sender[member].astype(np.int64), label_set[member].astype(np.int64)), series
 
+    @cached_property
+    def _distinct_senders(self) -> tuple[I64, I64]:
+        return distinct(self.sender)
+
+    @cached_property
+    def _sender_names(self) -> list[str]:
+        return self._senders.label_names(self._distinct_senders[0])
+
     def __len__(self) -> int:
         return len(self.sender)
 
@@ -55,9 +64,13 @@ class LabelledSeries(ColumnarSeries):
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""
+        if name not in self._sender_names:
+            return self._label_sets.column(name, self.label_set[series])
+        senders, of_pair = self._distinct_senders
+        own = self._senders.column(name, senders)
+        own = LabelColumn(own.values, own.codes[of_pair[series]])
         if name not in self._sample_names:
-            return self._senders.column(name, self.sender[series])
-        own = self._senders.column(name, self.sender[series])
+            return own
         lacking = np.flatnonzero(own.codes < 0)
         if not len(lacking):
             return own
@@ -97,8 +110,21 @@ def match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
     return SeriesMatch(series, series[is_undecided])
 
 
-def has_sample_labels(part: Part, series: I64, names: Iterable[str]) -> bool:
-    """Return whether samples of these series may have one of the labels in ``names``."""
+def possible_label_sets(part: Part, series: I64, matchers: Sequence[Matcher]) -> NDArray[np.bool_]:
+    """Return a mask of the label sets that satisfy the matchers on labels that none of these series has."""
+    assert part.label_sets is not None
+    names, every = _sample_label_names(part), np.arange(len(part.label_sets))
+    is_possible = np.ones(len(every), np.bool_)
+    for matcher in matchers:
+        if matcher.name in names and (part.series.column(matcher.name, series).codes < 0).all():
+            is_possible &= part.label_sets.column(matcher.name, every).matches(matcher)
+    return is_possible
+
+
+def has_sample_labels(part: Part, series: I64, names: Iterable[str] | None) -> bool:
+    """Return whether samples of these series may have one of the labels in ``names``, or any label if that is None."""
+    if names is None:
+        return part.has_label_sets and bool(_may_have_label_sets(part, series, np.ones(len(series), np.bool_)).any())
     return part.has_label_sets and any(
         name in _sample_label_names(part)
         and _may_have_label_sets(part, series, part.series.column(name, series).codes < 0).any()

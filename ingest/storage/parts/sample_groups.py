@@ -64,6 +64,10 @@ class SampleGroups:
 
     def take(self, rows: Integers) -> SampleGroups:
         """Return the groups of these rows."""
+        if len(rows) and (np.diff(rows) == 1).all():  # the usual case: all rows of a service
+            offsets = self.offsets[rows[0] : rows[-1] + 2]
+            groups = slice(offsets[0], offsets[-1])
+            return SampleGroups(offsets - offsets[0], self.label_set[groups], self.size[groups])
         first = self.offsets[rows]
         counts = self.offsets[rows + 1] - first
         at = ranges(first, counts)[1]

@@ -42,6 +42,56 @@ def row_totals(node: U32, value: I64, mask: Any, nodes: Any, offset: I64, count:
 
 
 @kernel
+def cell_totals(node: U32, value: I64, offset: I64, count: I64, cell: I64, nodes: int) -> I64:
+    """Sum the values by node and by the ``cell`` of their row. Returns int64[3, n]: cell, node and total."""
+    # The rows of each cell form a linked list, which avoids a sort.
+    head, following = np.full(cell.max() + 1 if len(cell) else 0, -1, np.int64), np.empty(len(cell), np.int64)
+    for i in range(len(cell)):
+        following[i], head[cell[i]] = head[cell[i]], i
+    found, entry = np.empty((3, min(count.sum(), len(head) * nodes)), np.int64), np.full(nodes, -1, np.int64)
+    used = 0
+    for current in range(len(head)):
+        first, row = used, head[current]
+        while row >= 0:
+            for j in range(offset[row], offset[row] + count[row]):
+                if entry[node[j]] < first:
+                    found[0, used], found[1, used], found[2, used] = current, node[j], 0
+                    entry[node[j]] = used
+                    used += 1
+                found[2, entry[node[j]]] += value[j]
+            row = following[row]
+    return found[:, :used].copy()
+
+
+@kernel
+def split_groups(offsets: I64, label_set: U32, size: U32, row_series: U32, is_wanted: Any) -> tuple[I64, I64]:
+    """List the sample groups whose label set ``is_wanted``. The rows of a series must be adjacent.
+
+    Returns int64[4, G] with each group's row, first sample within the row, size and pair, and int64[2, P] with the
+    distinct pairs of series and label set.
+    """
+    count = 0
+    for one in label_set:
+        count += is_wanted[one]
+    groups, pairs = np.empty((4, count), np.int64), np.empty((2, count), np.int64)
+    pair = np.full(len(is_wanted), -1, np.int64)
+    at = used = first = 0
+    for row in range(len(row_series)):
+        if row and row_series[row] != row_series[row - 1]:
+            first = used
+        start = 0
+        for j in range(offsets[row], offsets[row + 1]):
+            if is_wanted[label_set[j]]:
+                if pair[label_set[j]] < first:
+                    pairs[0, used], pairs[1, used], pair[label_set[j]] = row_series[row], label_set[j], used
+                    used += 1
+                groups[0, at], groups[1, at], groups[2, at], groups[3, at] = row, start, size[j], pair[label_set[j]]
+                at += 1
+            start += size[j]
+    return groups, pairs[:, :used].copy()
+
+
+@kernel
 def span_totals(
     node: U32, value: I64, span: U64, mask: Any, nodes: Any, offset: I64, count: I64
 ) -> tuple[I64, I64, I64]:
@@ -96,6 +146,8 @@ def warm_up() -> None:
     zero, mask = np.zeros(1, np.int64), np.ones(1, np.bool_)
     add_rows(u32, i64, zero, i64, zero.copy())
     add_selected(u32, i64, mask, zero, i64, zero.copy())
+    cell_totals(u32, i64, zero, i64, zero, 1)
+    split_groups(np.arange(2), u32, u32, u32, mask)
     match_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
     row_totals(u32, i64, mask, mask, zero, i64, zero, zero.copy())
     span_totals(u32, i64, u64, mask, mask, zero, i64)

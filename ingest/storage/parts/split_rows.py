@@ -7,42 +7,46 @@ from itertools import pairwise
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ingest.profiles.coverage import ranges
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.sample_labels import GROUP_ID_MASK
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.grouping import distinct
-from ingest.storage.parts.labelled_series import LabelledSeries
+from ingest.storage.parts.labelled_series import LabelledSeries, possible_label_sets
 from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.sample_groups import offsets_of
+from ingest.storage.parts.sample_kernels import split_groups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 
 #: Rows are split in batches of about this many groups. A group takes about 150 bytes while it is processed.
 BATCH_GROUPS: Final = 1 << 18
 
 
-def split_rows(part: Part, rows: Rows) -> Iterator[SplitRows]:
-    """Split rows of a part that has label sets, in batches of whole series."""
+def split_rows(part: Part, rows: Rows, matchers: Sequence[Matcher]) -> Iterator[SplitRows]:
+    """Split rows of a part that has label sets, in batches of whole series. Groups that cannot match are omitted."""
     first = np.flatnonzero(np.diff(rows.series.astype(np.int64), prepend=-1))
+    is_wanted = possible_label_sets(part, rows.series[first].astype(np.int64), matchers)
     batch = offsets_of(rows.profiles)[first] // BATCH_GROUPS
     for start, end in pairwise([*first[np.diff(batch, prepend=-1) > 0].tolist(), len(rows)]):
-        yield SplitRows(part, rows.take(np.arange(start, end)))
+        yield SplitRows(part, rows.take(np.arange(start, end)), is_wanted)
 
 
 class SplitRows:
     """A :class:`~ingest.storage.parts.part.RowSource` whose rows are the sample groups of stored rows."""
 
-    def __init__(self, part: Part, rows: Rows) -> None:
+    def __init__(self, part: Part, rows: Rows, is_wanted: NDArray[np.bool_]) -> None:
         groups = part.sample_groups(rows.row_index)
         self.part_id, self.node_count = part.part_id, part.node_count
         self._part, self._stored = part, rows
-        self._row, self._start, self._size = groups.rows(), groups.starts(), groups.size
-        self.series, self._series = LabelledSeries.of_groups(part, rows.series[self._row], groups.label_set)
+        columns, pairs = split_groups(groups.offsets, groups.label_set, groups.size, rows.series, is_wanted)
+        self._row, self._start, self._size, self._series = columns
+        self.series = LabelledSeries(part, *pairs)
 
     def rows(self, series: I64, with_totals: bool) -> Rows:
         """Return the groups of these series, in the order of the stored rows.
@@ -67,13 +71,15 @@ class SplitRows:
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Yield the samples of these groups. Raises StorageError if a group extends beyond its row."""
-        stored, of_group = distinct(self._row[row_index])
+        of_group = self._row[row_index]
         order, counts = np.argsort(of_group, kind="stable"), np.bincount(of_group)
-        first = offsets_of(counts)
+        stored = np.flatnonzero(counts)
+        first, counts = offsets_of(counts)[stored], counts[stored]
         for run in self._part.runs(self._stored.row_index[stored], with_spans, with_traces):
             row, position = ranges(first[run.at], counts[run.at])
             at = order[position]
-            start, size = self._start[row_index[at]], self._size[row_index[at]].astype(np.int64)
+            groups = row_index[at]
+            start, size = self._start[groups], self._size[groups]
             if (start + size > run.count[row]).any():
                 raise StorageError("the groups of a row have more samples than the row")
             yield SampleRun(at, run.offset[row] + start, size, run.node, run.value, run.span, run.trace)

@@ -9,11 +9,11 @@ from typing import TypeVar
 
 import numpy as np
 
-from ingest.profiles.coverage import ranges
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.stacks.projection import function_names
 from ingest.storage.parts.function_sums import merged_by_name
-from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.grouping import distinct, group_rows, sum_by
+from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.sample_sums import SampleSource
 
 Key = TypeVar("Key", str, Labels)
@@ -39,16 +39,16 @@ class Totals:
     @classmethod
     def by_leaf(cls, groups: Sequence[Labels], group: I64, step: I64, part: SampleSource, row_index: I64) -> Totals:
         """Sum the samples of a part's rows by their innermost function."""
-        profile, node_map = merged_by_name(part, row_index)
-        names = [*function_names(profile.symbols), ""]
-        name_of_node = np.where(node_map, profile.symbols.node_location[node_map], len(names) - 1)
-        found = [[np.zeros(0, np.int64)] * 4]
-        for run in part.runs(row_index, False, False):
-            row, sample = ranges(run.offset, run.count)
-            row = run.at[row]
-            found.append(sum_by((group[row], step[row], name_of_node[run.node[sample]]), run.value[sample]))
-        group, step, name, total = map(np.concatenate, zip(*found, strict=True))
-        used, leaf = distinct(name)
+        member, of_row = group_rows((group, step), len(group))
+        found = [
+            cell_totals(run.node, run.value, run.offset, run.count, of_row[run.at], part.node_count)
+            for run in part.runs(row_index, False, False)
+        ]
+        cell, node, total = np.concatenate([np.zeros((3, 0), np.int64), *found], axis=1)
+        profile, node_map = merged_by_name(part, np.bincount(node, minlength=part.node_count))
+        names, named = [*function_names(profile.symbols), ""], node_map[node]
+        used, leaf = distinct(np.where(named, profile.symbols.node_location[named], len(names) - 1))
+        group, step = group[member][cell], step[member][cell]
         return cls(groups, [names[one] for one in used.tolist()], *sum_by((group, step, leaf), total))
 
     @classmethod

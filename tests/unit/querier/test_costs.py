@@ -89,7 +89,7 @@ def test_time_that_two_profilers_saw_counts_once() -> None:
 
 def test_wall_time_is_no_cpu_time() -> None:
     sources, group = MemorySources(), profile(1, "shop", {python_stack("json.dumps"): 2})
-    sources.add("a", replace(group, sample_types=tuple(replace(one, name="wall") for one in group.sample_types)))
+    sources.add("a", replace(group, sample_types=tuple(one._replace(name="wall") for one in group.sample_types)))
     assert report(sources).service_count == 0
 
 

@@ -66,6 +66,13 @@ def test_a_large_block_is_a_slice_of_its_own() -> None:
     assert [[block.part_id for block in one.blocks] for one in sliced(request)] == [["0"], ["1"], ["2", "3"], ["4"]]
 
 
+def test_large_blocks_share_a_slice_if_few_of_their_series_are_selected() -> None:
+    blocks = [BlockRef(name, TENANT, TENANT, 10 * SLICE_BYTES, series=100) for name in "abc"]
+    parts = [PartSelection(name, whole=bytes(8 * 5)) for name in "abc"]
+    request = ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 1, blocks=blocks, parts=parts)
+    assert [len(one.blocks) for one in sliced(request)] == [2, 1]
+
+
 def test_query_that_reads_no_samples_has_fewer_slices() -> None:
     blocks = [BlockRef(str(number), TENANT, TENANT, 1) for number in range(2 * LIGHT_TIMES * SLICE_BLOCKS)]
     request = ReadRequest(ReadOp.LABEL_VALUES, TENANT, "[]", 0, 1, blocks=blocks)
