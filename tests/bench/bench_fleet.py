@@ -17,8 +17,9 @@ import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
+from itertools import takewhile
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -204,6 +205,25 @@ def measure(cluster: Cluster, uploads: Sequence[Upload], options: argparse.Names
     show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
 
 
+def measure_deploy(cluster: Cluster, uploads: Sequence[Upload], workers: int) -> None:
+    """Deploy all services now, after five minutes of history. Push in real time until each has its verdict."""
+    deployed, seconds, is_done = int(time.time()), 25 * 60, threading.Event()
+    replay = Replay(cluster, uploads, deployed - 300, seconds)
+    plan = ((at, worker, int(at >= deployed)) for at, worker, _ in continuous(deployed - 300, seconds, workers))
+    seen: set[str] = set()
+    with ThreadPoolExecutor(1) as background:
+        pushing = background.submit(replay.push, takewhile(lambda _: not is_done.is_set(), plan))
+        while not wait([pushing], timeout=5).done:
+            home = json.loads(cluster.request("GET", "/api/v1/attention")[1])
+            seen.update(one["service"] for one in home["waiting"])
+            if len(seen) == workers // _WORKERS_PER_SERVICE and not home["waiting"]:
+                is_done.set()
+        pushing.result()
+    show("rejected uploads", replay.statuses.total() - replay.statuses[200], "uploads", "<= 0")
+    show(f"verdicts on {len(seen)} simultaneous deploys", (time.time() - deployed) / 60, "min", "<= 15")
+    show("findings about unchanged releases", sum(one["kind"] == "release" for one in home["findings"]), "", "<= 0")
+
+
 def postpone_label_sets(data_dir: Path) -> None:
     data_dir.mkdir(exist_ok=True)
     prepare(data_dir, clean_environment())
@@ -217,6 +237,7 @@ def main() -> None:
     parser.add_argument("--minutes", type=int, default=60)
     parser.add_argument("--replicas", type=int, default=1)
     parser.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
+    parser.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
     parser.add_argument("--recording", type=Path, help="a folder of uploads; it is recorded if it does not exist")
     parser.add_argument("--record-seconds", type=int, default=400)
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
@@ -237,7 +258,10 @@ def main() -> None:
         cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
         cluster.start()
         try:
-            measure(cluster, load(recording), options)
+            if options.deploy:
+                measure_deploy(cluster, load(recording), options.workers)
+            else:
+                measure(cluster, load(recording), options)
         finally:
             cluster.kill_everything()
 

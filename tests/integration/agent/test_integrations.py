@@ -122,6 +122,13 @@ def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -
     assert (by_leaf(receiver, "calls"), by_leaf(receiver, "failures")) == (calls, failures)
 
 
+def test_a_catch_all_route_is_split_by_page_type(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    receiver.profile([sys.executable, "integrated.py", "page_types", str(tmp_path)])
+    wait_for_total(receiver, "calls", 3)
+
+    assert [receiver.total("calls", variant=page) for page in ("PostPage", "IndexPage")] == [2, 1]
+
+
 def test_own_calls_need_no_profiler() -> None:
     done = run([sys.executable, "integrated.py", "own_calls"])
 

@@ -69,6 +69,28 @@ def bodies():
     assert len(closed) == 3
 
 
+def page_types(folder):
+    """Serves pages as Wagtail does: one catch-all route, whose view calls the hooks ``before_serve_page``."""
+    Path(folder, "wagtail").mkdir()
+    registry = "registered = {}\ndef register(name, fn=None, order=0): registered[name] = fn"
+    Path(folder, "wagtail/hooks.py").write_text(registry, encoding="utf-8")
+    sys.path.append(folder)
+    from django import setup
+    from django.conf import settings
+    from django.http import HttpResponse
+    from django.test import Client
+    from django.urls import re_path
+    from wagtail import hooks
+
+    def serve(request, path):
+        return hooks.registered["before_serve_page"](type(path, (), {})(), request, [], {}) or HttpResponse()
+
+    settings.configure(ROOT_URLCONF=(re_path("^(.*)$", serve),), ALLOWED_HOSTS=["*"])
+    setup()
+    for page in ("PostPage", "IndexPage", "PostPage"):
+        assert Client().get(f"/{page}").status_code == 200
+
+
 def after_the_response():
     from starlette.background import BackgroundTask
     from starlette.responses import Response
