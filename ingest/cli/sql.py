@@ -54,7 +54,7 @@ def _parse_time(context: click.Context, parameter: click.Parameter, text: str | 
 def sql(query: str, address: str | None, format_name: str, output: Path | None, **wanted: Any) -> None:
     """Run the SQL QUERY on the profiles in the bucket, using DuckDB. No server is needed.
 
-    The views are profiles, samples, stacks, functions, series, blocks, metrics and histograms.
+    The views are profiles, samples, gauges, stacks, functions, series, blocks, metrics and histograms.
     """
     if (format_name == "parquet") != (output is not None):
         raise click.UsageError("--format parquet and --output FILE must be used together.")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 from argparse import ArgumentParser
 from typing import Any
 
@@ -16,6 +15,7 @@ from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.tenants.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
 from ingest.cli.output import printable
 from ingest.management.examples import CommandWithExamples
+from ingest.management.operator_name import operator_name
 from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.management.typed_options import whole_number
 from ingest.models import Tenant, TenantChange, column_value
@@ -151,7 +151,7 @@ class Command(CommandWithExamples):
             raise CommandError(value.message)
         setattr(tenant, info.column, column_value(info, value))
         confirm_if_new(name, options)
-        save_tenant(_checked(tenant), _who())
+        save_tenant(_checked(tenant), operator_name())
         when = f"; takes effect for writes in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
         self._print(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
 
@@ -178,11 +178,3 @@ def _shown(change: TenantChange) -> str:
     if info is None:  # a setting that this version does not know
         return f"{change.setting}={value}"
     return f"{info.option}={_DEFAULT if value is None else format_limit(info, value)}"
-
-
-def _who() -> str:
-    """Return the name of the user who runs the command, to be recorded in the settings history."""
-    try:
-        return f"{getpass.getuser()} with manage.py"
-    except (KeyError, OSError):
-        return "an unnamed user with manage.py"
