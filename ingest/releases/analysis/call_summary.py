@@ -116,7 +116,10 @@ def _listed(handlers: Sequence[Handler], escape: Escape) -> str:
 def _times(now_ns: float, was_ns: float) -> tuple[str, str]:
     """Format two times in the same unit, which only the first one shows."""
     scale, unit = (NS_PER_SECOND, "s") if min(now_ns, was_ns) >= NS_PER_SECOND else (NS_PER_MS, "ms")
-    return f"{_number(now_ns / scale)} {unit}", _number(was_ns / scale)
+    now, was = now_ns / scale, was_ns / scale
+    if 10 <= min(now, was) < 100 and 0.5 <= abs(now - was) < 5:  # whole numbers would distort the difference
+        return f"{round(now, 1):g} {unit}", f"{round(was, 1):g}"
+    return f"{_number(now)} {unit}", _number(was)
 
 
 def _number(value: float) -> str:

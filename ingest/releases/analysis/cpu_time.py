@@ -86,14 +86,14 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     # shows which handler really changed.
     before, after = np.maximum(cpu_ns / calls, 1.0)
     changes = np.log(after / before)
-    shared = _shared_change(changes, cpu_ns[0])
+    shared = shared_change(changes, cpu_ns[0])
     is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
     least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
     significant: I64 = signs * (signs * changes >= least)
     return significant
 
 
-def _shared_change(changes: F64, cpu_ns: F64) -> float:
+def shared_change(changes: F64, cpu_ns: F64) -> float:
     """Return the change that most handlers have in common, as a weighted median.
 
     If the handlers' changes disagree, the value nearest to 0 is preferred.

@@ -13,7 +13,7 @@ from ingest.profiles.calls import LABEL_ROUTE, NO_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
 from ingest.releases.analysis.call_totals import CallSide, Mask
-from ingest.releases.analysis.cpu_time import cpu_signs
+from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
 from ingest.releases.analysis.durations import LEAST_CHANGE, duration_signs, host_factors, least_change_ns
 from ingest.releases.analysis.exact_counts import failure_signs, query_signs, replayed
 from ingest.releases.analysis.permutation_test import F64
@@ -24,8 +24,8 @@ LEAST_CALLS: Final = 10
 #: A handler's change in CPU time must amount to this fraction of the smallest change of a function.
 _OF_SMALLEST_CHANGE: Final = 0.25
 #: A new handler is expensive if its calls have ``_NEW_POINTS`` percent of the total, and if each costs at least
-#: ``_NEW_LEAST`` and ``_NEW_FACTOR`` times the baseline's mean call. In a test suite, the share says nothing about real
-#: traffic, so the factor is higher.
+#: ``_NEW_LEAST`` and ``_NEW_FACTOR`` times the baseline's typical call. In a test suite, the share says nothing about
+#: real traffic, so the factor is higher.
 _NEW_POINTS: Final = 4.0
 _NEW_LEAST: Final = {Measure.CPU: 5e6, Measure.QUERIES: 20.0}
 _NEW_FACTOR, _NEW_FACTOR_IN_TESTS = 0.5, 2.0
@@ -38,6 +38,8 @@ _MOST_SUSPECTS: Final = 3
 _RENAMED: Final = 2 / 3
 #: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
 _TOGETHER: Final = 0.6
+#: Fewer handlers do not show the speed of the machine.
+_LEAST_REFERENCES: Final = 4
 
 _OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
 _SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
@@ -168,12 +170,16 @@ def _new_handlers(
     gone, factor = only_on(left, right), _NEW_FACTOR_IN_TESTS if replayed(left, right).any() else _NEW_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
+    speed = _cpu_factor(left, right)
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
         sizes = {}
         for measure, least in _NEW_LEAST.items():
-            before, cost = left.mean(measure), right.mean(measure)[at]
+            before, cost = left.mean(measure) * (speed if measure is Measure.CPU else 1), right.mean(measure)[at]
+            typical = min(
+                np.average(before, weights=usual), np.quantile(before, 0.5, weights=usual, method="inverted_cdf")
+            )
             points = float(100 * cost * right.calls[at] / (right.mean(measure) @ (right.calls * is_eligible) or 1.0))
-            is_expensive = cost >= max(least, factor * np.average(before, weights=usual))
+            is_expensive = cost >= max(least, factor * typical)
             if is_expensive and points >= _NEW_POINTS and not (before[gone] >= _RENAMED * cost).any():
                 sizes[measure] = points
         if sizes:
@@ -200,12 +206,24 @@ def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
     )
 
 
+def _cpu_factor(left: CallSide, right: CallSide) -> float:
+    """Return the factor by which most handlers got cheaper, or 1. A faster machine hides a part of each increase."""
+    before, after = left.mean(Measure.CPU), right.mean(Measure.CPU)
+    is_known = left.has_steps & right.has_steps & (before > 0) & (after > 0)
+    if is_known.sum() < _LEAST_REFERENCES:
+        return 1.0
+    change = shared_change(np.log(after[is_known] / before[is_known]), (before * left.calls)[is_known])
+    return min(1.0, float(np.exp(change)))
+
+
 def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     """Return the size of each handler's change, see :attr:`HandlerChange.sizes`.
 
     The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.
     """
     points: F64 = 100 * (right.mean(measure) - left.mean(measure))
+    if measure is Measure.CPU:
+        points += (points > 0) * 100 * (1 - _cpu_factor(left, right)) * left.mean(measure)
     if measure is not Measure.FAILURES:
         points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
     return points
