@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Final
 
 from ingest.performance.activity import ServiceActivity, read_activity, step_of
@@ -103,10 +104,10 @@ class ServiceSummary:
         return total / length_ms if length_ms >= _LEAST_PERIOD_MS else None
 
 
-def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
+def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
     """Return the services that have profiles in a selection, sorted by name, without their calls."""
     types = _read_types(reader, sel)
-    memory = dict(_read_memory(reader, sel, types))
+    memory = cache(lambda: dict(_read_memory(reader, sel, types)))
     found: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: one.main for name, one in types.items()}).items():
         typed = replace(sel, profile_type=kind)
@@ -117,7 +118,7 @@ def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
                 continue  # two profilers cover the service
             start_ms, end_ms = activity.period
             is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
-            is_idle = is_quiet and name in memory
+            is_idle = is_quiet and name in memory()
             found[name] = ServiceSummary(
                 name,
                 types[name],
@@ -127,7 +128,7 @@ def read_services(reader: PageReader, sel: Selection) -> list[ServiceSummary]:
                 start_ms,
                 end_ms=sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1),
                 has_stopped=is_quiet and not is_idle,
-                memory=memory.get(name),
+                memory=memory().get(name) if with_memory else None,
             )
     return [found[name] for name in sorted(found)]
 

@@ -31,7 +31,7 @@ LIGHT = frozenset({
     ReadOp.DIGESTS, ReadOp.IDENTITIES, ReadOp.HELD, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES,
 })  # fmt: skip
 LIGHT_TIMES = 8
-LIGHT_BYTES = 128 << 20
+LIGHT_BYTES = 512 << 20
 
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:

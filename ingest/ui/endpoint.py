@@ -51,7 +51,7 @@ def endpoint(request: HttpRequest) -> HttpResponse:
 
 
 def _filled(page: FleetPage) -> dict[str, Any]:
-    handler, scope = handler_of(page.given), ServiceScope.of(page)
+    handler, scope = handler_of(page.given), ServiceScope.of(page, with_memory=False)
     context: dict[str, Any] = {"handler": handler, **(scope.context() if scope else {})}
     if handler is None or scope is None:
         return context

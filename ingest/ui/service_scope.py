@@ -33,11 +33,11 @@ class ServiceScope:
     before: Selection | None  #: the baseline, in an earlier range if it did not run in the page's
 
     @classmethod
-    def of(cls, page: FleetPage) -> ServiceScope | None:
+    def of(cls, page: FleetPage, with_memory: bool = True) -> ServiceScope | None:
         """Return the scope that the page's parameters select, or None if the service has no profiles in the range."""
         name = page.given.get("service", "")
         sel = narrowed(page.selection, Matcher(LABEL_SERVICE_NAME, "=", name))
-        service = next(iter(read_services(page.reader, sel)), None)
+        service = next(iter(read_services(page.reader, sel, with_memory)), None)
         if service is None:
             return None
         sel, names = replace(sel, profile_type=service.main_type), [one.name for one in service.activity.releases]

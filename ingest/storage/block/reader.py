@@ -330,7 +330,7 @@ class Block:
 
         The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
         """
-        used = np.flatnonzero(node_self[1:]) + 1
+        used = np.flatnonzero(node_self[1:] != 0) + 1  # several times faster on booleans
         if not len(used):
             return empty_symbols(), node_self[:1]
         first, last = int(used[0]), int(used[-1])

@@ -26,7 +26,8 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     node_self = np.zeros(part.node_count, np.int64)
     for run in part.runs(row_index, False, False):
         add_rows(run.node, run.value, run.offset, run.count, node_self)
-    profile, node_map = merged_by_name(part, node_self)
+    used = np.flatnonzero(node_self != 0)
+    profile, node_map = merged_by_name(part, used, node_self[used])
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
     names = function_names(profile.symbols)
     is_outermost = outermost(parents, node_names)
@@ -45,17 +46,15 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     return profile, _without_small(names, _added(np.concatenate(found)))
 
 
-def merged_by_name(part: SampleSource, node_self: I64) -> tuple[StackProfile, U32]:
-    """Merge the values of a part's nodes by function name. Also return each node's number in the merged profile."""
-    # ``symbols_for`` may renumber nodes. Passing each node's old number as its value reveals the mapping.
-    numbers = np.where(node_self != 0, np.arange(len(node_self)), 0)
-    symbols, numbers = part.symbols_for(numbers)
-    values = node_self[numbers]
-    values[1:][numbers[1:] == 0] = 0
-    profile, named_nodes = project_nodes_by_name(symbols, values)
-    node_map = np.zeros(part.node_count, np.uint32)
-    node_map[numbers] = named_nodes
-    node_map[0] = 0
+def merged_by_name(part: SampleSource, nodes: I64, values: I64) -> tuple[StackProfile, U32]:
+    """Merge the values of distinct nodes by function name. Also return each node's number in the merged profile."""
+    # ``symbols_for`` may renumber nodes. Passing each node's position, counted from 1, reveals the mapping.
+    positions = np.zeros(part.node_count, np.int64)
+    positions[nodes] = np.arange(1, len(nodes) + 1)
+    symbols, positions = part.symbols_for(positions)
+    profile, named_nodes = project_nodes_by_name(symbols, np.append(0, values)[positions])
+    node_map, is_given = np.zeros(part.node_count, np.uint32), positions > 0
+    node_map[nodes[positions[is_given] - 1]] = named_nodes[is_given]
     return profile, node_map
 
 

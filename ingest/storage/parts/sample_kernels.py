@@ -42,23 +42,27 @@ def row_totals(node: U32, value: I64, mask: Any, nodes: Any, offset: I64, count:
 
 
 @kernel
-def cell_totals(node: U32, value: I64, offset: I64, count: I64, cell: I64, nodes: int) -> I64:
+def cell_totals(node: U32, value: I64, offset: I64, count: I64, cell: I64) -> I64:
     """Sum the values by node and by the ``cell`` of their row. Returns int64[3, n]: cell, node and total."""
     # The rows of each cell form a linked list, which avoids a sort.
     head, following = np.full(cell.max() + 1 if len(cell) else 0, -1, np.int64), np.empty(len(cell), np.int64)
+    low, high = np.int64(2**32), np.int64(0)
     for i in range(len(cell)):
         following[i], head[cell[i]] = head[cell[i]], i
+        for j in range(offset[i], offset[i] + count[i]):
+            low, high = min(low, np.int64(node[j])), max(high, np.int64(node[j]))
+    nodes = max(0, int(high - low + 1))
     found, entry = np.empty((3, min(count.sum(), len(head) * nodes)), np.int64), np.full(nodes, -1, np.int64)
     used = 0
     for current in range(len(head)):
         first, row = used, head[current]
         while row >= 0:
             for j in range(offset[row], offset[row] + count[row]):
-                if entry[node[j]] < first:
+                if entry[node[j] - low] < first:
                     found[0, used], found[1, used], found[2, used] = current, node[j], 0
-                    entry[node[j]] = used
+                    entry[node[j] - low] = used
                     used += 1
-                found[2, entry[node[j]]] += value[j]
+                found[2, entry[node[j] - low]] += value[j]
             row = following[row]
     return found[:, :used].copy()
 
@@ -146,7 +150,7 @@ def warm_up() -> None:
     zero, mask = np.zeros(1, np.int64), np.ones(1, np.bool_)
     add_rows(u32, i64, zero, i64, zero.copy())
     add_selected(u32, i64, mask, zero, i64, zero.copy())
-    cell_totals(u32, i64, zero, i64, zero, 1)
+    cell_totals(u32, i64, zero, i64, zero)
     split_groups(np.arange(2), u32, u32, u32, mask)
     match_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
     row_totals(u32, i64, mask, mask, zero, i64, zero, zero.copy())

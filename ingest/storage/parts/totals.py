@@ -41,11 +41,11 @@ class Totals:
         """Sum the samples of a part's rows by their innermost function."""
         member, of_row = group_rows((group, step), len(group))
         found = [
-            cell_totals(run.node, run.value, run.offset, run.count, of_row[run.at], part.node_count)
+            cell_totals(run.node, run.value, run.offset, run.count, of_row[run.at])
             for run in part.runs(row_index, False, False)
         ]
         cell, node, total = np.concatenate([np.zeros((3, 0), np.int64), *found], axis=1)
-        profile, node_map = merged_by_name(part, np.bincount(node, minlength=part.node_count))
+        profile, node_map = merged_by_name(part, *np.unique(node, return_counts=True))
         names, named = [*function_names(profile.symbols), ""], node_map[node]
         used, leaf = distinct(np.where(named, profile.symbols.node_location[named], len(names) - 1))
         group, step = group[member][cell], step[member][cell]
