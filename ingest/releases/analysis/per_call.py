@@ -40,9 +40,12 @@ _RENAMED: Final = 2 / 3
 _TOGETHER: Final = 0.6
 #: Fewer handlers do not show the speed of the machine.
 _LEAST_REFERENCES: Final = 4
+#: A rise in the CPU time of most handlers is mentioned from this fraction on, even if it is no finding.
+_NOTED_RISE: Final = 0.15
 
 _OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
 _SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
+_COMMON_RISE: Final = "Most routes and tasks take {:.0f} % more CPU time per call; a slower machine can cause that too."
 _NO_OUTCOMES: Final = "Failures and percentiles were not compared, because only one side's profiler sends them."
 
 
@@ -81,7 +84,9 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
         return Proposal(CallComparison(tuple(new), skipped))
     handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
     changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change), *new)
+    common = 0.0 if any(one.handler == WHOLE_SERVICE for one in changes) else _cpu_factor(left, right) - 1
     limits = {
+        _COMMON_RISE.format(100 * common): common >= _NOTED_RISE,
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }
@@ -170,7 +175,7 @@ def _new_handlers(
     gone, factor = only_on(left, right), _NEW_FACTOR_IN_TESTS if replayed(left, right).any() else _NEW_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
-    speed = _cpu_factor(left, right)
+    speed = min(1.0, _cpu_factor(left, right))
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
         sizes = {}
         for measure, least in _NEW_LEAST.items():
@@ -207,13 +212,13 @@ def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
 
 
 def _cpu_factor(left: CallSide, right: CallSide) -> float:
-    """Return the factor by which most handlers got cheaper, or 1. A faster machine hides a part of each increase."""
+    """Return the factor by which the CPU time of most handlers changed, as it does with the speed of the machine."""
     before, after = left.mean(Measure.CPU), right.mean(Measure.CPU)
     is_known = left.has_steps & right.has_steps & (before > 0) & (after > 0)
     if is_known.sum() < _LEAST_REFERENCES:
         return 1.0
     change = shared_change(np.log(after[is_known] / before[is_known]), (before * left.calls)[is_known])
-    return min(1.0, float(np.exp(change)))
+    return float(np.exp(change))
 
 
 def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
@@ -222,8 +227,8 @@ def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.
     """
     points: F64 = 100 * (right.mean(measure) - left.mean(measure))
-    if measure is Measure.CPU:
-        points += (points > 0) * 100 * (1 - _cpu_factor(left, right)) * left.mean(measure)
+    if measure is Measure.CPU:  # a faster machine hides a part of each increase
+        points += (points > 0) * 100 * max(0.0, 1 - _cpu_factor(left, right)) * left.mean(measure)
     if measure is not Measure.FAILURES:
         points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
     return points

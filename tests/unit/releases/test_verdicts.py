@@ -186,3 +186,28 @@ def test_statistics_agree_with_the_true_durations_of_uneven_pods() -> None:
         assert (stats.calls, stats.duration_ns, stats.failure_rate) == (len(true), pytest.approx(sum(true)), 0)
         for q in (0.5, 0.95):
             assert stats.histogram.quantile(q) == pytest.approx(np.quantile(true, q, method="inverted_cdf"), rel=0.04)
+
+
+WIDE = [View(f"GET /{name}", 1, (Work(name, 10, 20),)) for name in "abcde"]
+
+
+def on_machine(views: Sequence[View], factor: float) -> list[View]:
+    return [replace(one, work=tuple(replace(work, cpu_ms=work.cpu_ms * factor) for work in one.work)) for one in views]
+
+
+def test_a_faster_machine_does_not_hide_the_size_of_a_regression() -> None:
+    found = verdict(released(on_machine([plus(WIDE[0], Work("strip", 14, 8)), *WIDE[1:]], 0.8), WIDE))
+    [slower] = found["handlers"]
+    assert (slower["name"], slower["points"]) == ("/a", pytest.approx(100 * 8 / 108, rel=0.2))
+
+
+def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned() -> None:
+    found = verdict(released(on_machine(WIDE, 1.22), WIDE))
+    assert found["verdict"] == "equal"
+    assert re.match(r"Most routes and tasks take (19|2\d) % more CPU time", found["caveat"])
+
+
+def test_a_rare_expensive_route_does_not_hide_a_new_route() -> None:
+    site = [*WIDE, View("GET /admin", 0.2, (Work("admin", 10, 700),))]
+    found = verdict(released([*site, View("GET /similar", 1, (Work("similar", 70, 16),))], site))
+    assert [(one["name"], one["is_new"]) for one in found["handlers"]] == [("/similar", True)]
