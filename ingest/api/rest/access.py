@@ -83,6 +83,9 @@ class TenantAdminView(ApiView):
     always_authenticates = True
     actor: Actor
 
+    def perform_authentication(self, request: Request) -> None:
+        """Skip the framework's authentication, which would replace the session's user with an anonymous one."""
+
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
         """Identify the caller.
 

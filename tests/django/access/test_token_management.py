@@ -251,3 +251,13 @@ def test_token_names_are_unique_within_a_tenant(db: None) -> None:
     texts = {make_token("ours", Scope.PUSH) for _ in range(20)}
     assert len({text[:12] for text in texts}) == 20
     assert AuditEntry.objects.filter(actor=BY.name).count() == 20
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(("is_staff", "status"), [(True, 200), (False, 403)])
+def test_signed_in_staff_manage_tokens_before_access_control_is_on(settings, is_staff: bool, status: int) -> None:
+    settings.ACCESS_ENABLED = False
+    browser = Client(enforce_csrf_checks=True, headers={"X-Scope-OrgID": "shop"})
+    browser.force_login(User.objects.create(username="early", is_staff=is_staff, is_superuser=is_staff))
+    assert browser.get("/api/v1/tokens").status_code == status
+    assert browser.post("/api/v1/tokens?name=ci&scopes=push").status_code == 403  # without the CSRF token
