@@ -165,6 +165,8 @@ class StallCheck:
         period = counted((self.now_ms - since_ms) // MS_PER_MINUTE, "minute")
         average = quantity(round(stalls.time_ns.sum() / count), STALL_TIME.sample_unit)
         name = f"{service} {version}".strip()
+        # Earlier releases may have stalled too, so the time before the first stall is not drawn as zero.
+        first, counts = stalls.first_step // _CHART_STEPS, stalls.count.reshape(-1, _CHART_STEPS).sum(axis=1)
         return Finding(
             kind=FindingKind.STALL,
             subject=service,
@@ -175,7 +177,7 @@ class StallCheck:
             size=stalls.fraction,
             chart=Sparkline(
                 f"stalls per {_CHART_STEPS * _STEP_MS // MS_PER_MINUTE} minutes, last {STALL_MINUTES} minutes",
-                tuple(stalls.count.reshape(-1, _CHART_STEPS).sum(axis=1).tolist()),
+                (*[None] * first, *counts[first:].tolist()),
             ),
         )
 

@@ -32,6 +32,7 @@ class CallBreakdown(NamedTuple):
 
     calls: int
     costs: list[StackCost]
+    driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
 
 
 def read_breakdown(reader: PageReader, sel: Selection, stats: CallStats) -> CallBreakdown:
@@ -44,7 +45,8 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallStats) -> Call
     wall = stack_costs(reader.stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.stacks(sel, CPU_TIME), CostKind.CPU, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.queries else ([], [])
-    return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries])
+    driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
+    return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries], driver_cpu_ns)
 
 
 def read_exemplars(reader: PageReader, sel: Selection, least_ns: float) -> CallBreakdown:

@@ -107,7 +107,8 @@ def _table(
     old = read_breakdown(scope.page.reader, before, earlier).costs if before else []
     titles = scope.release or "Per call", scope.baseline
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
-    return {"table": table.of(now.costs, old), "table_calls": now.calls}
+    driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
+    return {"table": table.of(now.costs, old), "table_calls": now.calls, "driver_cpu": driver_cpu}
 
 
 def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallStats) -> dict[str, Any]:

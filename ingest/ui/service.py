@@ -133,6 +133,7 @@ def _memory(scope: ServiceScope) -> dict[str, Any]:
         early_ms = first_ms + round(_WARM_UP * (last_ms - first_ms))
         titles = shown_time(grid, last_ms), shown_time(grid, early_ms)
         before = read_heap(reader, scope.now, heap, early_ms)
+        context["has_instants"] = True
     else:
         titles, now, before = ("Average", ""), stack_costs(reader.stacks(scope.now, heap), CostKind.OTHER), []
     return context | {"table": LineTable(scope, scope.now, heap, shown_bytes, titles).of(now, before)}

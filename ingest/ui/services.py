@@ -52,7 +52,7 @@ def service_figures(one: ServiceSummary, release: str) -> dict[str, Any]:
         "rate": shown_number(one.calls_per_second),
         "cores": shown_cores(one.cores),
         "memory": shown_bytes(one.memory),
-        "is_heap": one.memory is not None and one.types.memory == one.types.heap,
+        "is_heap": one.types.heap is not None and one.types.memory == one.types.heap,
         "last_seen": as_datetime(one.end_ms) if one.has_stopped else None,
         "withdrawn": rollback.withdrawn if rollback else "",
         "released": next((as_datetime(at_ms) for at_ms, name in one.deployments if name == release), None),

@@ -145,6 +145,7 @@ def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_prev
         ]
     assert f"{STATEMENT} 25\N{MULTIPLICATION SIGN} in 60 ms" in open_row(html)
     assert "phlare run --source" in open_row(html)
+    assert "SQL time includes another 15 ms of CPU time" in html
     assert "views.py:14" in open_row(page("/endpoint", **BOOKS, line="/app/views.py:14"))
     everything = page("/endpoint", **BOOKS, code="all")
     assert line_rows(everything)[1].startswith("readinto socket.py:700 waiting 40 ms")

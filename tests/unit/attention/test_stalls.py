@@ -40,6 +40,7 @@ def test_the_finding_names_the_release_the_route_and_the_line() -> None:
         "The event loop of shop 1.5 stalled 60 times in 20 minutes, for 200 ms on average. "
         "load_cart (cart.py:41) in /cart causes 100 % of the stalled time."
     )
+    assert (found.chart.values[0], sum(filter(None, found.chart.values))) == (None, 60)
     assert found.path.startswith("/endpoint?service=shop&route=%2Fcart&release=1.5&line=")
     link = parse_qs(urlsplit(found.more[0].path).query)
     assert (link["type"], link["query"]) == ([STALL_TIME.id], ['{route="/cart", service_name="shop", version="1.5"}'])
