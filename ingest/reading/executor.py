@@ -234,15 +234,13 @@ class _Reader:
         )
 
     def _identities(self, part: Part) -> PartIdentitiesReply:
-        rows = self._matching(part).rows()
-        fingerprint = part.series.fingerprints()[rows.series]
-        mask = np.isin(fingerprint, u64_column(self._selections[part.part_id].whole))
+        rows = self._rows_to_read(part)[1]
         return PartIdentitiesReply(
             part.part_id,
             part.owner,
-            u64_bytes(fingerprint[mask]),
-            u64_bytes(rows.id_hi[mask]),
-            u64_bytes(rows.id_lo[mask]),
+            u64_bytes(part.series.fingerprints()[rows.series]),
+            u64_bytes(rows.id_hi),
+            u64_bytes(rows.id_lo),
         )
 
     def _timestamps(self, part: Part) -> TimestampsReply:

@@ -23,8 +23,9 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
 from ingest.storage.files.fs import TMP_SUFFIX
 
-#: Total memory that open blocks may use between reads.
-MAX_READ_MEMORY_BYTES = 96 << 20
+#: Total memory that open blocks may use between reads. An hour of 500 Python workers needs about 55 MiB for series
+#: and footers, and a query for a gauge opens three hours.
+MAX_READ_MEMORY_BYTES = 192 << 20
 #: Limit on decoded samples. They mostly serve the blocks at both ends of a range, whose results are not cached.
 MAX_SAMPLE_CACHE_BYTES = 32 << 20
 

@@ -18,7 +18,7 @@ class _Share:
     """The blocks of one tenant, least recently read first."""
 
     blocks: OrderedDict[str, Block] = field(default_factory=OrderedDict)
-    with_symbols: OrderedDict[str, Block] = field(default_factory=OrderedDict)
+    with_details: OrderedDict[str, Block] = field(default_factory=OrderedDict)
     sizes: dict[str, int] = field(default_factory=dict)  #: memory use of each block after its last read
     total: int = 0
 
@@ -29,10 +29,10 @@ class _Share:
         self.sizes[block.part_id] = size
 
     def shrink(self) -> None:
-        """Free memory by evicting the symbols of one block. If no block has its symbols loaded, evict a whole block."""
-        if self.with_symbols:
-            _, block = self.with_symbols.popitem(last=False)
-            block.forget_symbols()
+        """Free memory by evicting the details of one block. If no block has any, evict a whole block."""
+        if self.with_details:
+            _, block = self.with_details.popitem(last=False)
+            block.forget_details()
             self.measure(block)
         else:
             part_id, _ = self.blocks.popitem(last=False)
@@ -42,9 +42,9 @@ class _Share:
 class OpenBlocks:
     """An LRU cache of open blocks, limited to ``max_bytes``. Not thread-safe.
 
-    Eviction starts with the tenant that uses the most memory. Symbols are evicted before blocks: they are large and
-    only merges need them, while every query needs a block's series and rows. A reader can continue to use an evicted
-    block.
+    Eviction starts with the tenant that uses the most memory. Details, such as symbols, are evicted before blocks:
+    they are large and serve few queries, while every query needs a block's series. A reader can continue to use an
+    evicted block.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -62,11 +62,11 @@ class OpenBlocks:
         share = self._shares.setdefault(block.tenant, _Share())
         share.blocks[block.part_id] = block
         share.blocks.move_to_end(block.part_id)
-        if block.has_symbols:
-            share.with_symbols[block.part_id] = block
-            share.with_symbols.move_to_end(block.part_id)
+        if block.has_details:
+            share.with_details[block.part_id] = block
+            share.with_details.move_to_end(block.part_id)
         else:
-            share.with_symbols.pop(block.part_id, None)
+            share.with_details.pop(block.part_id, None)
         self.memory_bytes -= share.total
         share.measure(block)
         self.memory_bytes += share.total
@@ -82,7 +82,7 @@ class OpenBlocks:
         """Evict a block whose files are about to be deleted."""
         for share in self._shares.values():
             if share.blocks.pop(part_id, None) is not None:
-                share.with_symbols.pop(part_id, None)
+                share.with_details.pop(part_id, None)
                 size = share.sizes.pop(part_id)
                 share.total -= size
                 self.memory_bytes -= size

@@ -136,9 +136,9 @@ class Block:
             return self._label_sets
 
     @property
-    def has_symbols(self) -> bool:
-        """Return whether the symbols are in memory."""
-        return bool(self._symbols)
+    def has_details(self) -> bool:
+        """Return whether :meth:`forget_details` would free memory."""
+        return bool(self._symbols or (self.has_label_sets and self._rows))
 
     @property
     def memory_bytes(self) -> int:
@@ -157,10 +157,12 @@ class Block:
             self.attached = None
             self.results.clear()
 
-    def forget_symbols(self) -> None:
-        """Drop only the cached symbols."""
+    def forget_details(self) -> None:
+        """Drop the cached symbols. With label sets, drop the rows too: a query needs few of the many row groups."""
         with self._lock:
             self._symbols = ()
+            if self.has_label_sets:
+                self._rows = {}
 
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy all matchers, ascending."""

@@ -25,6 +25,7 @@ from ingest.querier.types import Selection
 from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, decode_reply, encode_reply
 from ingest.storage.block import writer
+from ingest.storage.block.open_blocks import META_BYTES, OpenBlocks
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.head.head import Head
@@ -285,3 +286,12 @@ def test_both_decoders_write_the_same_record_whatever_the_sample_order(rules):
             assert fast.record(TENANT, 0, fast.groups) == encoded
             compared += bool(fast.label_sets)
     assert compared > 10
+
+
+def test_rows_are_evicted_before_the_series_of_a_block_with_label_sets(tmp_path):
+    block = block_of(head_of(uploads(), 0), tmp_path)
+    rows = block.rows(block.select_series(()), block.min_time_ns, block.max_time_ns + 1)
+    cache = OpenBlocks(block.memory_bytes + META_BYTES)
+    cache.was_read(block)
+    assert (cache.get(block.tenant, block.part_id), block.has_details) == (block, False)
+    assert len(block.rows(block.select_series(()), block.min_time_ns, block.max_time_ns + 1)) == len(rows)

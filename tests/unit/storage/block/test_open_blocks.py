@@ -51,11 +51,11 @@ def test_symbols_are_evicted_before_blocks_least_recently_read_first(blocks: lis
         load(block)
         cache.was_read(block)
         assert cache.memory_bytes <= bound
-    assert [block.has_symbols for block in blocks[:6]] == [False] * 4 + [True] * 2
+    assert [block.has_details for block in blocks[:6]] == [False] * 4 + [True] * 2
     assert all(cache.get("alice", block.part_id) is block for block in blocks[:6])
     few = OpenBlocks(2 * without)
     for block in blocks[:3]:
-        block.forget_symbols()
+        block.forget_details()
         few.was_read(block)
     assert [few.get("alice", block.part_id) is not None for block in blocks[:3]] == [False, True, True]
 
@@ -66,7 +66,7 @@ def test_tenant_with_the_most_memory_is_evicted_first(blocks: list[Block]) -> No
     for block in (blocks[8], *blocks[:8]):
         load(block)
         cache.was_read(block)
-    assert blocks[8].has_symbols
+    assert blocks[8].has_details
     assert cache.get("bob", blocks[8].part_id) is blocks[8]
     assert cache.get("bob", blocks[0].part_id) is None
 

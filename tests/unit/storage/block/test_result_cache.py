@@ -65,7 +65,7 @@ def test_repeated_query_reads_no_file_for_any_range(blocks: list[Block], op: Rea
     request = read_request(blocks, op)
     first = execute_on_blocks(request, blocks, [])
     for block in blocks:
-        block.forget_symbols()
+        block.forget_details()
     remove_files(blocks)
     later = msgspec.structs.replace(request, start_ns=-50, end_ns=111)
     assert execute_on_blocks(later, blocks, []) == first
