@@ -252,8 +252,9 @@ def main() -> None:
         arguments = tuple(f"--{name}={options.replicas}" for name in ("ingesters", "zones", "replication-factor"))
         environment = {"PHLARE_COMPACTION_INTERVAL_SECONDS": "30"} | (OF_ANY_TIME if options.week else {})
         folder = options.data_dir or Path(scratch, "data")
-        if options.labels_as_series:
+        if options.labels_as_series or options.week:  # in the replay, the week's series are all active at once
             environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
+        if options.labels_as_series:
             postpone_label_sets(folder)
         cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
         cluster.start()
