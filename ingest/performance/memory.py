@@ -35,7 +35,7 @@ def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -
     """Return the value of the selection's gauge for those of ``services`` that have one."""
     recent = replace(sel, start_ms=sel.end_ms - _WINDOW_MS, look_back_ms=_WINDOW_MS)
     uploads = _read_uploads(reader, including(recent, services)) if reader.querier.reads_all_of(recent) else {}
-    # Older profiles of these services cannot be valid any longer.
+    # The processes of a service share their upload interval, so these services have no older profile that is valid.
     frequent = {name for name in uploads.keys() & services if max(map(len, uploads[name].values())) >= _FREQUENT}
     changed = {name for name in frequent if len(_concurrent(uploads[name])) < len(uploads[name])}
     by_process = tuple(sorted({label for name in changed for process in uploads[name] for label, _ in process}))
@@ -49,12 +49,13 @@ def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -
 
 def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
     querier, value = reader.querier, reader.log.value
-    names = process_label_names(value(querier.label_names(sel)), value(querier.label_values(sel, LABEL_SAMPLE_LABELS)))
-    sent = value(querier.totals(sel, MS_PER_SECOND, names))
+    names, of_samples = value(querier.label_names(sel)), value(querier.label_values(sel, LABEL_SAMPLE_LABELS))
+    sent = value(querier.totals(sel, MS_PER_SECOND, process_label_names(names, of_samples)))
     starts = np.searchsorted(sent.group, np.arange(len(sent.groups) + 1)).tolist()
     found: dict[str, _Uploads] = defaultdict(dict)
     for process, (first, end) in zip(sent.groups, pairwise(starts), strict=True):
-        found[label_value(process, LABEL_SERVICE_NAME)][process] = sent.step[first:end].tolist()
+        if end > first:
+            found[label_value(process, LABEL_SERVICE_NAME)][process] = sent.step[first:end].tolist()
     return found
 
 

@@ -67,7 +67,7 @@ class GroupIds(Collection[str]):
         return (f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in self._label_sets)
 
     def __contains__(self, text: object) -> bool:
-        return text in iter(self)
+        return any(text == one for one in self)
 
 
 def series_digest(tenant: str, labels: Labels) -> blake2b:

@@ -22,7 +22,7 @@ def distinct(keys: Integers) -> tuple[I64, I64]:
     slots = int(keys.max(initial=0)) + 1
     if slots > _SLOTS_PER_KEY * len(keys):
         found, index = np.unique(keys, return_inverse=True)
-        return found, index
+        return found.astype(np.int64, copy=False), index
     is_present = np.zeros(slots, np.bool_)
     is_present[keys] = True
     present = np.flatnonzero(is_present)

@@ -45,7 +45,8 @@ class SplitRows:
         self.part_id, self.node_count = part.part_id, part.node_count
         self._part, self._stored = part, rows
         columns, pairs = split_groups(groups.offsets, groups.label_set, groups.size, rows.series, is_wanted)
-        self._row, self._start, self._size, self._series = columns
+        self._row: I64 = columns[0]
+        self._start, self._size, self._series = columns[1:]
         self.series = LabelledSeries(part, *pairs)
 
     def rows(self, series: I64, with_totals: bool) -> Rows:
