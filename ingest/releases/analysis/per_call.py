@@ -175,11 +175,10 @@ def _new_handlers(
     gone, factor = only_on(left, right), _NEW_FACTOR_IN_TESTS if replayed(left, right).any() else _NEW_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
-    speed = min(1.0, _cpu_factor(left, right))
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
         sizes = {}
         for measure, least in _NEW_LEAST.items():
-            before, cost = left.mean(measure) * (speed if measure is Measure.CPU else 1), right.mean(measure)[at]
+            before, cost = left.mean(measure), right.mean(measure)[at]
             typical = min(
                 np.average(before, weights=usual), np.quantile(before, 0.5, weights=usual, method="inverted_cdf")
             )
@@ -227,8 +226,6 @@ def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.
     """
     points: F64 = 100 * (right.mean(measure) - left.mean(measure))
-    if measure is Measure.CPU:  # a faster machine hides a part of each increase
-        points += (points > 0) * 100 * max(0.0, 1 - _cpu_factor(left, right)) * left.mean(measure)
     if measure is not Measure.FAILURES:
         points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
     return points

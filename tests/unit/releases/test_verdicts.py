@@ -195,10 +195,10 @@ def on_machine(views: Sequence[View], factor: float) -> list[View]:
     return [replace(one, work=tuple(replace(work, cpu_ms=work.cpu_ms * factor) for work in one.work)) for one in views]
 
 
-def test_a_faster_machine_does_not_hide_the_size_of_a_regression() -> None:
-    found = verdict(released(on_machine([plus(WIDE[0], Work("strip", 14, 8)), *WIDE[1:]], 0.8), WIDE))
+def test_routes_that_got_faster_do_not_inflate_the_size_of_a_regression() -> None:
+    found = verdict(released([plus(WIDE[0], Work("strip", 14, 4)), *on_machine(WIDE[1:], 0.8)], WIDE))
     [slower] = found["handlers"]
-    assert (slower["name"], slower["points"]) == ("/a", pytest.approx(100 * 8 / 108, rel=0.2))
+    assert (slower["name"], slower["points"]) == ("/a", pytest.approx(100 * 4 / 88, rel=0.2))
 
 
 def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned() -> None:
