@@ -69,7 +69,9 @@ class Command(BaseCommand):
         parser.add_argument(
             "--grpc-port", type=whole_number, help="port for gRPC, 0 for none (default: PHLARE_GRPC_PORT or 4317)"
         )
-        parser.add_argument("--data-dir", type=Path, help="data directory (default: PHLARE_DATA_DIR)")
+        parser.add_argument(
+            "--data-dir", type=Path, help="data directory (default: PHLARE_DATA_DIR, which is data/ in a checkout)"
+        )
         parser.add_argument(
             "--ingesters", type=whole_number, default=3, help="number of ingesters (default: %(default)s)"
         )
