@@ -15,7 +15,8 @@ W > 0 and T >= H - W                    LATE
 everything else                         TOO_OLD
 ======================================  ==========
 
-In-order heads therefore do not overlap, unless a clock was wrong (:func:`rewound`). All times are Unix nanoseconds.
+A head that is sealed for its size counts as ending :data:`JITTER_NS` earlier. In-order heads overlap by no more than
+that, unless a clock was wrong (:func:`rewound`). All times are Unix nanoseconds.
 """
 
 from __future__ import annotations
@@ -27,6 +28,9 @@ from enum import Enum, auto
 NOTHING_SEALED_NS = -(2**63)
 #: A timestamp that is further ahead of the ingester's clock comes from a wrong clock.
 MAX_AHEAD_NS = 60 * 10**9
+#: How much the timestamps of punctual senders differ. A fleet fills a head in seconds, and each seal would otherwise
+#: put a few profiles into the out-of-order head. That head would overlap every block, so all queries would compare ids.
+JITTER_NS = 30 * 10**9
 
 
 class Admission(Enum):
@@ -79,9 +83,9 @@ def after_append(seen: TenantTimes | None, newest_ns: int) -> TenantTimes:
     return seen if newest_ns <= seen.newest_ns else TenantTimes(newest_ns, seen.sealed_until_ns)
 
 
-def after_part(seen: TenantTimes | None, max_time_ns: int, sealed_in_order: bool) -> TenantTimes:
+def after_part(seen: TenantTimes | None, max_time_ns: int, sealed_in_order: bool, overlap_ns: int = 0) -> TenantTimes:
     """Return the tenant's times, updated for a head or block that ends at ``max_time_ns`` (inclusive)."""
     times = after_append(seen, max_time_ns)
-    if not sealed_in_order or max_time_ns < times.sealed_until_ns:
+    if not sealed_in_order or max_time_ns - overlap_ns < times.sealed_until_ns:
         return times
-    return TenantTimes(times.newest_ns, max_time_ns + 1)
+    return TenantTimes(times.newest_ns, max_time_ns - overlap_ns + 1)

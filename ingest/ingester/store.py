@@ -12,7 +12,7 @@ Invariants:
 * a record is fsynced to its WAL and readable before it is acknowledged;
 * HEAD_OPEN precedes a head's first record and HEAD_SEALED follows its last, so a replay rebuilds heads with the same
   ULIDs and content, and skips heads whose block exists;
-* a tenant's in-order heads do not overlap in time, as long as it has data here and no timestamp is in the future;
+* a tenant's in-order heads overlap by at most ``JITTER_NS``, while it has data here and no timestamp is in the future;
 * each row is always readable in a head or in its block, because the block replaces the head under the lock;
 * a segment is deleted only when every head with a record in it has a complete, fsynced block.
 """
@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ingest.ingester.admission import MAX_AHEAD_NS, Admission, TenantTimes, after_part, rewound
+from ingest.ingester.admission import JITTER_NS, MAX_AHEAD_NS, Admission, TenantTimes, after_part, rewound
 from ingest.ingester.block_work import BlockExecutor, batches, one_by_one
 from ingest.ingester.checkpoint import CheckpointPlan
 from ingest.ingester.disk import ReadOnly, probe, shortage
@@ -344,9 +344,11 @@ class IngesterStore:
             if block.meta.stats.rows:
                 self._note_part(block, not block.meta.out_of_order)
 
-    def _note_part(self, part: AnyHead | Block, sealed_in_order: bool) -> None:
+    def _note_part(self, part: AnyHead | Block, sealed_in_order: bool, overlap_ns: int = 0) -> None:
         if not isinstance(part, SampleHead):
-            self._times[part.tenant] = after_part(self._times.get(part.tenant), part.max_time_ns, sealed_in_order)
+            self._times[part.tenant] = after_part(
+                self._times.get(part.tenant), part.max_time_ns, sealed_in_order, overlap_ns
+            )
 
     def _held_bytes(self) -> int:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
@@ -381,10 +383,10 @@ class IngesterStore:
             return AckCode.TOO_OLD
         return AckCode.STORED if AppendOutcome.STORED in outcomes else AckCode.DUPLICATE
 
-    def _seal(self, head_log: HeadLog, tenants: Iterable[str], why: str) -> None:
+    def _seal(self, head_log: HeadLog, tenants: Iterable[str], why: str, overlap_ns: int = 0) -> None:
         for head in head_log.seal(tenants, why):
             self._sizes.measure(head)
-            self._note_part(head, sealed_in_order=not head_log.late)
+            self._note_part(head, sealed_in_order=not head_log.late, overlap_ns=overlap_ns)
 
     def _seal_large(self, tenants: Iterable[str]) -> None:
         """Seal the heads of these tenants that exceed the per-head size limit.
@@ -396,7 +398,8 @@ class IngesterStore:
         if not due:
             return
         for head_log in self._head_logs.values():
-            self._seal(head_log, [head.tenant for head in due if head_log.open_head(head.tenant) is head], "size")
+            full = [head.tenant for head in due if head_log.open_head(head.tenant) is head]
+            self._seal(head_log, full, "size", JITTER_NS)
         self.on_sealed_for_size()
 
     def _write_block(self, head_log: HeadLog, head: AnyHead) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from ingest.ingester.admission import JITTER_NS
 from ingest.ingester.store import IngesterStore
 from ingest.profiles.record.acks import AckCode
 from ingest.storage.block.reader import Block
@@ -68,6 +69,16 @@ def test_without_a_window_out_of_order_profiles_are_rejected_but_duplicates_are_
     assert store.commit([payload(NOW)]) == [DUPLICATE]
     assert store.commit([payload(NOW - 1)]) == [STORED]
     assert store.status().wbl_bytes == 0
+
+
+def test_a_head_that_fills_up_does_not_make_punctual_profiles_out_of_order(ingesters: Ingesters) -> None:
+    ingesters.config = {"head_max_bytes": 1, "head_max_age_ns": 60 * MINUTE}
+    store = ingesters.open()
+    times = (NOW, NOW - JITTER_NS + 1, NOW - JITTER_NS)
+    assert [store.commit([payload(time_ns)]) for time_ns in times] == [[STORED]] * 3
+    assert logged(ingesters, "wbl") == [payload(times[2])]
+    store.close()
+    assert held(ingesters.open()) == once(*times)
 
 
 def test_the_write_behind_log_is_replayed_beside_the_write_ahead_log(ingesters: Ingesters) -> None:
