@@ -13,6 +13,7 @@ import structlog
 from django.conf import settings
 
 from ingest.adapters.alerting import attention_records
+from ingest.adapters.read_path.priority import in_background
 from ingest.attention.alerts import alert_subject, of_alerts
 from ingest.attention.current import of_inbox, of_server
 from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
@@ -63,40 +64,41 @@ def judge() -> None:
     except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
         return
-    for tenant, last_push_ms in tenants.items():
-        try:
-            state = attention_records.read_state(tenant)
-            if state.is_due(last_push_ms, _now_ms(), _pause_ms()):
-                attention_records.write_state(tenant, _tried(tenant, state))
-        except UnavailableError as error:
-            log.warning("attention_not_judged", tenant=tenant, problem=str(error))
+    with in_background(max_pause_seconds=settings.INGEST.tick_seconds / 2) as reads:
+        for tenant, last_push_ms in tenants.items():
+            try:
+                state = attention_records.read_state(tenant)
+                if state.is_due(last_push_ms, _now_ms(), _pause_ms()):
+                    attention_records.write_state(tenant, _tried(tenant, state, reads.monotonic))
+            except UnavailableError as error:
+                log.warning("attention_not_judged", tenant=tenant, problem=str(error))
 
 
 def _pause_ms() -> int:
     return round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000)
 
 
-def _tried(tenant: str, state: AttentionState) -> AttentionState:
+def _tried(tenant: str, state: AttentionState, monotonic: Callable[[], float]) -> AttentionState:
     """Analyse a tenant's profiles and return the new state. If the analysis fails, return the previous state with the
     error.
     """
     now_ms = _now_ms()
     try:
-        found = _judged(tenant, state, now_ms)
+        found = _judged(tenant, state, now_ms, monotonic)
     except (QueryRejectedError, UnavailableError) as error:
         log.warning("attention_not_judged", tenant=tenant, problem=str(error))
         found = msgspec.structs.replace(state, problem=str(error), is_behind=False)
     return msgspec.structs.replace(found, tried_ms=now_ms)
 
 
-def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
+def _judged(tenant: str, state: AttentionState, now_ms: int, monotonic: Callable[[], float]) -> AttentionState:
     last_push_ms: dict[str, int] = {}
     for row in get_inbox().rows(tenant):
         service = row.document["service_name"]
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
     watch = AttentionWatch(
-        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, time.monotonic, _pause_ms()
+        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, monotonic, _pause_ms()
     )
     found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
     for problem, services in found.failed.items():

@@ -19,6 +19,7 @@ import redis
 
 from ingest.adapters.db.database import release_connection
 from ingest.adapters.read_path.fair_queue import Slice, adding
+from ingest.adapters.read_path.priority import apply_priority
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
@@ -108,9 +109,9 @@ class RedisSources:
         Once all required sources have replied, wait at most :data:`GRACE_SECONDS` for the optional sources. Raises
         UnavailableError if Redis is unavailable.
         """
-        started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
         with self._round(timeout_seconds) as fanout:
+            started_seconds = time.monotonic()
             self._send(fanout, requests)
             self._collect(fanout, time.monotonic() + timeout_seconds, can_do_without, replies)
         return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
@@ -123,9 +124,9 @@ class RedisSources:
         Returns a reply or an error message for each request that was sent. Raises UnavailableError if Redis is
         unavailable.
         """
-        started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
         with self._round(timeout_seconds) as fanout:
+            started_seconds = time.monotonic()
             step = tracker.started(started_seconds)
             while True:
                 now_seconds = time.monotonic()
@@ -151,8 +152,10 @@ class RedisSources:
         """Start a fan-out. On exit, outstanding requests are withdrawn, so that sources stop work that is
         not needed.
         """
+        release_connection()  # the wait may last until the query times out
         fanout = _Round(PinnedConnection(self._client), new_name(), timeout_seconds)
         try:
+            fanout.unsent += apply_priority(fanout.line)
             try:
                 yield fanout
             except QueryCancelledError as error:
@@ -185,7 +188,6 @@ class RedisSources:
                 return None
 
     def _send(self, fanout: _Round, requests: Mapping[str, ReadRequest]) -> None:
-        release_connection()  # the wait may last until the query times out
         for source, request in requests.items():
             if source == BUCKET:
                 self._send_to_workers(fanout, request)

@@ -146,7 +146,7 @@ def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     monkeypatch.setattr(PinnedConnection, "execute_each", noting)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     RedisSources(client).ask({BUCKET: request}, 0.3, lambda _source: False)
-    assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
+    assert sent[0] == ["SET", "SET", "EVAL", "LPUSH", "BLPOP"]
 
 
 def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker: Worker) -> None:

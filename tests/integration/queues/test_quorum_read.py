@@ -76,7 +76,7 @@ def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     with responding(server, dict.fromkeys(SOURCES, RESPONDS)) as contacted:
         assert read(client) == {"a": ord("a"), "b": ord("b")}
     assert sorted(contacted) == ["a", "b"]
-    assert client.keys("phlare:*") == [], "nothing is left of the questions"
+    assert set(client.keys("phlare:*")) <= {b"phlare:foreground"}, "nothing is left of the requests"
 
 
 def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:
