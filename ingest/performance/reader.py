@@ -67,4 +67,6 @@ def including(sel: Selection, services: Collection[str]) -> Selection:
     """Restrict a selection to some services where that makes a query cheaper. The result may include others."""
     if len(services) > _MOST_LISTED:
         return sel
+    if len(services) == 1:  # roll-ups have an index for this matcher
+        return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=", *services))
     return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(services)))))

@@ -34,7 +34,8 @@ from ingest.storage.rollups.groups import GroupedProfiles, RollupGroup, key_colu
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
-#: A row group ends with the first service that takes it past this many totals.
+#: A row group ends with the first service that takes it past this many rows or totals.
+ROW_GROUP_ROWS: Final = 512
 ROW_GROUP_ENTRIES: Final = 1 << 13
 #: Number of totals to buffer before writing. Each takes about 100 bytes while it is sorted.
 MAX_ENTRIES: Final = 1 << 19
@@ -42,8 +43,10 @@ MAX_ENTRIES: Final = 1 << 19
 _BY_LEAF: Final = (f"{BUCKET_CALLS.name}:", f"{FAILURES.name}:")
 #: Footer key for the label names of the block that the file does not have, as JSON.
 _DROPPED: Final = "dropped_labels"
-#: Footer key for the profile type, level of detail, first service and last service of each row group, as JSON.
+#: Footer key for the level of detail (by handler, by leaf) and the first and last service of each row group, as JSON.
 _INDEX: Final = "row_groups"
+#: Footer key for the profile types in the file, as JSON.
+_TYPES: Final = "profile_types"
 _OF_EVERY_ROW: Final = (LABEL_SERVICE_NAME, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE)
 
 
@@ -59,14 +62,23 @@ def write_calls(block: Block, retained: Collection[str], path: Path) -> None:
             for by_handler in (False, True):
                 for groups, table in _row_groups(profiles.groups, entries, leaves, by_handler):
                     writer.write_table(table, row_group_size=table.num_rows)
-                    index.append((groups[0].profile_type, by_handler, groups[0].service, groups[-1].service))
+                    index.append((by_handler, _has_leaves(groups[0]), groups[0].service, groups[-1].service))
         names = {*block.series.label_names(), *(block.label_sets.label_names() if block.label_sets else ())}
-        writer.add_key_value_metadata({_DROPPED: json.dumps(sorted(names - retained)), _INDEX: json.dumps(index)})
+        footer = {
+            _DROPPED: sorted(names - retained),
+            _INDEX: index,
+            _TYPES: block.series.label_values(LABEL_PROFILE_TYPE),
+        }
+        writer.add_key_value_metadata({key: json.dumps(value) for key, value in footer.items()})
+
+
+def _has_leaves(group: RollupGroup) -> bool:
+    return group.profile_type.startswith(_BY_LEAF)
 
 
 def _entries(profiles: GroupedProfiles, leaf_of_node: I64) -> Iterator[I64]:
     """Yield batches of five columns: group, hour, leaf, total and number of profiles."""
-    has_leaves = np.array([group.profile_type.startswith(_BY_LEAF) for group in profiles.groups])
+    has_leaves = np.array([_has_leaves(group) for group in profiles.groups])
     waiting: list[I64] = []
     for group, time_ns, samples in profiles.read():
         hour, first_hour = time_ns // NS_PER_HOUR, time_ns.min() // NS_PER_HOUR
@@ -89,10 +101,10 @@ def _entries(profiles: GroupedProfiles, leaf_of_node: I64) -> Iterator[I64]:
 def _row_groups(
     every: Sequence[RollupGroup], entries: I64, leaves: Any, by_handler: bool
 ) -> Iterator[tuple[list[RollupGroup], Any]]:
-    """Yield tables with one profile type each, sorted by service, and the group of each of their rows."""
+    """Yield tables of whole services, and the group of each of their rows. Types with leaves have their own tables."""
     used, group = distinct(entries[0])
     own = [every[one] if by_handler else every[one].without(CALL_LABELS) for one in used.tolist()]
-    groups = sorted(set(own), key=lambda one: (one.profile_type, one.service, one.labels))
+    groups = sorted(set(own), key=lambda one: (_has_leaves(one), one.service, one.profile_type, one.labels))
     numbers = {one: number for number, one in enumerate(groups)}
     group, first_hour = np.array([numbers[one] for one in own])[group], entries[1].min()
     group, hour, leaf, total, count = sum_by((group, entries[1] - first_hour, entries[2]), *entries[3:])
@@ -101,10 +113,10 @@ def _row_groups(
     columns = *key_columns(groups), pa.repeat(by_handler, len(groups)), *(list_column(offsets, one) for one in flat)
     table = pa.table(list(columns), schema=schema.CALLS)
     start = end = 0
-    for (profile_type, _), of_service in groupby(groups, lambda one: (one.profile_type, one.service)):
+    for (has_leaves, _), of_service in groupby(groups, lambda one: (_has_leaves(one), one.service)):
         end += len(list(of_service))
-        is_last = end == len(groups) or groups[end].profile_type != profile_type
-        if is_last or offsets[end] - offsets[start] >= ROW_GROUP_ENTRIES:
+        is_last = end == len(groups) or _has_leaves(groups[end]) != has_leaves
+        if is_last or end - start >= ROW_GROUP_ROWS or offsets[end] - offsets[start] >= ROW_GROUP_ENTRIES:
             yield groups[start:end], table.slice(start, end - start)
             start = end
 
@@ -133,25 +145,26 @@ def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> t
         return None
     services = [one.value for one in query.matchers if (one.name, one.op) == (LABEL_SERVICE_NAME, "=")]
     on_type = [one for one in query.matchers if one.name == LABEL_PROFILE_TYPE]
+    types = [kind for kind in json.loads(footer[_TYPES.encode()]) if all(one.matches(kind) for one in on_type)]
+    details = {(not names.isdisjoint(CALL_LABELS), kind.startswith(_BY_LEAF)) for kind in types}
+    if query.by_leaf and not all(has_leaves for _, has_leaves in details):
+        return None
+    columns = ["labels", "times_ns", "values", "profiles", *["functions"] * query.by_leaf]
     found, profiles = [], 0
-    for number, (profile_type, by_handler, first, last) in enumerate(json.loads(footer[_INDEX.encode()])):
-        if by_handler == names.isdisjoint(CALL_LABELS) or not all(first <= service <= last for service in services):
+    for number, (by_handler, has_leaves, first, last) in enumerate(json.loads(footer[_INDEX.encode()])):
+        if (by_handler, has_leaves) not in details or not all(first <= service <= last for service in services):
             continue
-        if not all(one.matches(profile_type) for one in on_type):
-            continue
-        if query.by_leaf and not profile_type.startswith(_BY_LEAF):
-            return None
-        table = file.read_row_group(number, ["labels", *schema.CALL_LISTS], use_threads=False)
+        table = file.read_row_group(number, columns, use_threads=False)
         labels = LabelMaps(table["labels"].combine_chunks())
         selected = labels.select(query.matchers)
-        lists = [table[name].combine_chunks().take(selected) for name in schema.CALL_LISTS]
-        time_ns, total, count = (owned(lists[at].flatten(), np.int64) for at in (0, 2, 3))
+        lists = [table[name].combine_chunks().take(selected) for name in columns[1:]]
+        time_ns, total, count = (owned(one.flatten(), np.int64) for one in lists[:3])
         step = steps[time_ns // NS_PER_HOUR - first_hour]
         at = np.flatnonzero(step >= 0)
         rows, row = distinct(np.repeat(selected, np.diff(lists[0].offsets))[at])
         groups, group = group_series(labels, rows, query.group_by)
-        leaves, leaf = dictionary_encoded(lists[1].flatten()) if query.by_leaf else ([""], np.zeros_like(step))
+        leaves, leaf = dictionary_encoded(lists[3].flatten()) if query.by_leaf else ([""], np.zeros_like(step))
         used, leaf = distinct(leaf[at])
         found.append(Totals(groups, [leaves[one] for one in used.tolist()], group[row], step[at], leaf, total[at]))
         profiles += int(count[at].sum())
-    return Totals.together(found), profiles
+    return found[0] if len(found) == 1 else Totals.together(found), profiles

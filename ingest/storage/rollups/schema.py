@@ -85,4 +85,3 @@ CALLS: Final = pa.schema(
         _list("profiles", pa.int64()),
     ]
 )
-CALL_LISTS: Final = ["times_ns", "functions", "values", "profiles"]
