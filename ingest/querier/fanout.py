@@ -191,8 +191,10 @@ class QueryFanout:
         # deduplicates it. In the opposite order, both the block and its replacement could be missed.
         superseded = self._catalogue.superseded(*tenant_and_range)
         current = msgspec.structs.replace(digest_request, superseded=list(superseded))
-        # Weights depend on the rows of all sources, so weighted rows cannot be read ahead.
-        replies = self._query_ingesters(reading, current, ahead=request.op if request.weighting is None else None)
+        # Weights depend on the rows of all sources, so weighted rows cannot be read ahead. If blocks have been
+        # compacted, a worker reads too, and the ingesters should read at the same time instead of before it.
+        reads_ahead = request.weighting is None and not superseded
+        replies = self._query_ingesters(reading, current, ahead=request.op if reads_ahead else None)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
         totals = self._rollups.totals(request, blocks) if self._rollups is not None and request.totals else {}
         unknown = [block for block in _not_in(replies, blocks.values()) if block.part_id not in totals]

@@ -52,6 +52,7 @@ from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
 from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import is_among
 from ingest.storage.parts.part import Part, Rows, RowSource
 from ingest.storage.parts.sample_sums import merge_samples
@@ -131,7 +132,11 @@ class _Reader:
                 merged = self._merge() if self._weighting is None else self._merge_weighted(self._weighting)
                 return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
             case ReadOp.POINTS:
-                return self._totals() if self._request.totals else self._timeline(add_points)
+                if self._request.totals:
+                    return self._totals_by_leaf() if self._request.by_leaf else self._totals()
+                return (
+                    self._points() if self._is_plain_sum() and self._weighting is None else self._timeline(add_points)
+                )
             case ReadOp.HEATMAP:
                 return self._timeline(add_to_heatmap)
             case ReadOp.VALUES:
@@ -371,14 +376,37 @@ class _Reader:
             integrals.add(part, timed, total * matches)
             return add(request, part, rows.take(np.flatnonzero(matches & self._is_in_range(rows))), timeline)
 
-        is_plain_sum = add is add_points and request.exemplars is ExemplarKind.NONE and not request.choice.picks_samples
+        is_plain_sum = add is add_points and self._is_plain_sum()
         counted = sum(self._over_profiles(read, request.labels if is_plain_sum else None))
         gone = sorted(self._gone)
         return ReadReply(
             rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
         )
 
+    def _is_plain_sum(self) -> bool:
+        return self._request.exemplars is ExemplarKind.NONE and not self._request.choice.picks_samples
+
+    def _sums(self) -> Iterator[GroupSums]:
+        request = self._request
+        step_of = partial(steps_of, origin_ns=request.origin_ns, step_ns=request.step_ns)
+
+        def read(part: Part) -> list[GroupSums]:
+            matching, rows = self._rows_to_read(part)
+            return list(matching.sums(rows, request.labels, step_of))
+
+        return chain.from_iterable(self._over(self._selected(), read))
+
+    def _points(self) -> ReadReply:
+        timeline = Timeline(tuple(self._request.labels), with_exemplars=False)
+        counted = sum(map(timeline.add_sums, self._sums()))
+        return ReadReply(counted, sorted(self._gone), self._damaged, points=timeline.points())
+
     def _totals(self) -> ReadReply:
+        sums = list(self._sums())
+        tables = [Totals(one.groups, [""], one.group, one.step, np.zeros_like(one.step), one.total) for one in sums]
+        return self._totals_reply(sum(int(one.profiles.sum()) for one in sums), tables)
+
+    def _totals_by_leaf(self) -> ReadReply:
         request = self._request
         counted = 0
 
@@ -387,9 +415,12 @@ class _Reader:
             step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
             keys = *group_rows_by(part.series, rows.series, request.labels), step
             counted += rows.profile_count
-            return Totals.by_leaf(*keys, part, rows.row_index) if request.by_leaf else Totals.of_rows(*keys, rows.total)
+            return Totals.by_leaf(*keys, part, rows.row_index)
 
-        tables = list(self._over_profiles(read, request.labels, not request.by_leaf))
+        tables = list(self._over_profiles(read, request.labels, with_totals=False))
+        return self._totals_reply(counted, tables)
+
+    def _totals_reply(self, counted: int, tables: Sequence[Totals]) -> ReadReply:
         totals = TotalsReply.of(tables[0] if len(tables) == 1 else Totals.together(tables))
         return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
 

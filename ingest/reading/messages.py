@@ -57,6 +57,7 @@ class BlockRef(msgspec.Struct, array_like=True, frozen=True):
     size_bytes: int
     owner: str = ""  #: the ingester that wrote it; empty for compacted blocks, which have no replicas
     series: int = 0  #: 0 if unknown
+    samples: int = 0  #: 0 if unknown
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):

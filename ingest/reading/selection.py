@@ -6,21 +6,21 @@ it, so the querier never handles sample groups.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
 
-from ingest.profiles.labels.sample_labels import can_label_samples
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.reading.messages import ReadRequest
 from ingest.storage.parts.deletions import PartDeletions
+from ingest.storage.parts.group_sums import GroupSums, sum_rows, sum_sample_groups
 from ingest.storage.parts.grouping import distinct, is_among
-from ingest.storage.parts.labelled_series import LabelledSeries, has_sample_labels, match_series
+from ingest.storage.parts.labelled_series import LabelledSeries, has_sample_labels, match_series, possible_label_sets
 from ingest.storage.parts.part import Part, Rows, RowSource, SeriesDigest, empty_rows, series_digests
 from ingest.storage.parts.series_table import Series
-from ingest.storage.parts.split_rows import SplitRows, split_rows
+from ingest.storage.parts.split_rows import SplitRows, row_batches
 
 
 class MatchingRows:
@@ -32,7 +32,7 @@ class MatchingRows:
         self._ids = np.frombuffer(b"".join(request.choice.profile_ids), ">u8").reshape(-1, 2).astype(np.uint64)
         self._deletions = PartDeletions(request.deleted, part)
         match = match_series(part, matchers)
-        self.series = match.possible
+        self.series, self._open_names = match.possible, match.open_names
         #: The series of which only some sample groups may be selected.
         self._undecided = match.undecided
         if len(self._ids) and part.has_label_sets:
@@ -63,7 +63,8 @@ class MatchingRows:
         digest = part.digests(self.series) if is_whole else series_digests(self.rows())
         if not len(self._undecided):
             return digest
-        return replace(digest, profiles=digest.profiles * ~np.isin(digest.series, self._undecided))
+        is_certain = len(self._undecided) < len(self.series) and ~np.isin(digest.series, self._undecided)
+        return replace(digest, profiles=digest.profiles * is_certain)
 
     def profile_count(self) -> int:
         """Return the number of matching profiles."""
@@ -84,6 +85,15 @@ class MatchingRows:
         else:
             yield self._part, rows if rows.profiles.all() else rows.take(np.flatnonzero(rows.profiles))
 
+    def sums(self, rows: Rows, names: Collection[str], step_of: Callable[[I64], I64]) -> Iterator[GroupSums]:
+        """Yield the sums of :meth:`profiles` by the labels in ``names`` and by the step of their timestamps."""
+        if self._deletions or len(self._ids) or not self._needs_sample_labels(names):
+            for source, batch in self.profiles(rows, names, with_totals=True):
+                yield sum_rows(source.series, batch, step_of(batch.time_ns), names)
+        else:
+            for batch in row_batches(rows):
+                yield sum_sample_groups(self._part, batch, step_of(batch.time_ns), names, self._open_matchers())
+
     def listed_series(self, names: Collection[str] | None) -> Iterator[tuple[Series, I64]]:
         """Yield the matching series that have rows at any time, with the labels in ``names`` or else all labels."""
         part = self._part
@@ -92,7 +102,7 @@ class MatchingRows:
         is_split = self._needs_sample_labels(names)
         if is_split:
             table = LabelledSeries(part, *part.series_label_sets(intact))
-            yield table, table.select(self._matchers if len(self._undecided) else ())
+            yield table, table.select(self._open_matchers())
         elif part.has_label_sets and part.is_compacted:
             digest = part.digests(intact)
             yield part.series, digest.series[digest.profiles > 0].astype(np.int64)
@@ -108,9 +118,15 @@ class MatchingRows:
             return False
         return len(self._undecided) > 0 or has_sample_labels(self._part, self.series, names)
 
+    def _open_matchers(self) -> list[Matcher]:
+        """Return the matchers that a sample group of the selected series may fail."""
+        return [one for one in self._matchers if one.name in self._open_names]
+
     def _split(self, rows: Rows, with_totals: bool) -> Iterator[tuple[SplitRows, Rows]]:
-        matchers = [one for one in self._matchers if len(self._undecided) and can_label_samples(one.name)]
-        for split in split_rows(self._part, rows, matchers):
+        matchers = self._open_matchers()
+        is_wanted = possible_label_sets(self._part, self.series, matchers)
+        for batch in row_batches(rows):
+            split = SplitRows(self._part, batch, is_wanted)
             groups = split.rows(split.series.select(matchers), with_totals)
             yield split, self._with_ids(self._deletions.groups(split.series, groups))
 

@@ -10,6 +10,7 @@ from itertools import chain
 from typing import TypeVar
 
 import msgspec
+import numpy as np
 
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.gauges import DEFAULT_HOLD_NS
@@ -32,6 +33,8 @@ LIGHT = frozenset({
 })  # fmt: skip
 LIGHT_TIMES = 8
 LIGHT_BYTES = 512 << 20
+#: A selection with at most this share of a block's series, such as one service of many, counts as this much of a block.
+NARROW = 1 / 8
 
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:
@@ -111,22 +114,26 @@ def _runs(
     blocks: Sequence[BlockRef], selections: Mapping[str, PartSelection], most_blocks: int, most_bytes: int
 ) -> Iterator[list[BlockRef]]:
     run: list[BlockRef] = []
-    size_bytes = 0
+    count, size_bytes = 0.0, 0.0
     for block in blocks:
-        more_bytes = _selected_bytes(block, selections.get(block.part_id))
-        if run and (len(run) == most_blocks or size_bytes + more_bytes > most_bytes):
+        more, more_bytes = _cost(block, selections.get(block.part_id))
+        if run and (count + more > most_blocks or size_bytes + more_bytes > most_bytes):
             yield run
-            run, size_bytes = [], 0
+            run, count, size_bytes = [], 0, 0
         run.append(block)
-        size_bytes += more_bytes
+        count, size_bytes = count + more, size_bytes + more_bytes
     yield run
 
 
-def _selected_bytes(block: BlockRef, selection: PartSelection | None) -> int:
-    """Estimate how much of a block a selection reads, from its share of the series."""
-    if selection is None or selection.row_fingerprint or not block.series:
-        return block.size_bytes
-    return block.size_bytes * len(u64_column(selection.whole)) // block.series
+def _cost(block: BlockRef, selection: PartSelection | None) -> tuple[float, float]:
+    """Estimate the work for a selection in blocks and in bytes, from its share of the series."""
+    if selection is None or not block.series:
+        return 1, block.size_bytes
+    share = (len(u64_column(selection.whole)) + len(np.unique(u64_column(selection.row_fingerprint)))) / block.series
+    if share > NARROW:
+        return 1, share * block.size_bytes
+    # A sample takes about one byte. The rest of a larger block is span ids, which few queries read.
+    return NARROW, share * min(block.size_bytes, block.samples or block.size_bytes)
 
 
 def _all(lists: Iterable[list[T]]) -> list[T]:

@@ -6,7 +6,7 @@ is retained, so memory is proportional to the result rather than to the data.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -14,6 +14,7 @@ import numpy as np
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.reading.messages import HEATMAP_BUCKETS, ExemplarsReply, PointsReply, ReadRequest, i64_bytes, u64_bytes
+from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import Series, group_series
@@ -59,7 +60,7 @@ class Timeline:
     def numbers(self, table: Series, series: I64) -> tuple[I64, I64]:
         """Return two indexes for each series: one for its group-by labels, and one for its remaining labels."""
         groups, of_series = group_series(table, series, self._group_by)
-        group = np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)[of_series]
+        group = self._numbered(groups)[of_series]
         if not self._with_exemplars:
             return group, np.zeros(len(series), np.int64)
         rest = (tuple(pair for pair in table.labels(one) if pair[0] not in self._group_by) for one in series.tolist())
@@ -67,7 +68,17 @@ class Timeline:
 
     def add(self, seen: Observations) -> None:
         """Count the observations of one part."""
-        added = sum_by((seen.group, seen.cell), seen.value, seen.count)
+        self._add(sum_by((seen.group, seen.cell), seen.value, seen.count))
+
+    def add_sums(self, sums: GroupSums) -> int:
+        """Add the sums of one part, and return their number of profiles."""
+        self._add((self._numbered(sums.groups)[sums.group], sums.step, sums.total, sums.profiles))
+        return int(sums.profiles.sum())
+
+    def _numbered(self, groups: Sequence[Labels]) -> I64:
+        return np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)
+
+    def _add(self, added: Sequence[I64]) -> None:
         group, cell, total, count = map(np.concatenate, zip(self._counted, added, strict=True))
         self._counted = sum_by((group, cell), total, count)
 

@@ -30,7 +30,7 @@ from ingest.storage.parts.deletions import Deletion
 
 _IN_RANGE = f"FROM {BlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s"
 _IS_VISIBLE = f"state = '{BlockState.KEPT}'"
-_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level, series {_IN_RANGE} AND {_IS_VISIBLE} ORDER BY ulid"
+_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level, series, samples {_IN_RANGE} AND {_IS_VISIBLE} ORDER BY ulid"
 _SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_VISIBLE}) AND is_superseded AND level = 1"
 
 
@@ -104,8 +104,8 @@ class OrmCatalogue:
         with _reading():
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         return [
-            BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series)
-            for ulid, prefix, size_bytes, owner, level, series in rows
+            BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series, samples)
+            for ulid, prefix, size_bytes, owner, level, series, samples in rows
         ]
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:

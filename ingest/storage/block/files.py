@@ -30,7 +30,7 @@ class BlockFiles:
     def __init__(self, directory: Path, meta: BlockMeta) -> None:
         self._directory = directory
         self.meta = meta
-        self._profiles_footer: Any = None
+        self._footers: dict[str, Any] = {}
         self.memory_bytes = 0
 
     def open(self, path: str) -> Any:
@@ -39,7 +39,7 @@ class BlockFiles:
         Plain reads on the calling thread are faster for small row groups than a memory map or Arrow's I/O threads.
         """
         entry, full = self.meta.file(path), self._directory / path
-        footer = self._profiles_footer if path == schema.PROFILES else None
+        footer = self._footers.get(path)
         with self.reading(path):
             if footer is None and footer_checksum(full) != entry.footer_xxh64:
                 raise ValueError("the footer does not match meta.json")
@@ -52,9 +52,9 @@ class BlockFiles:
             )
             if file.metadata.num_rows != entry.rows:
                 raise ValueError(f"has {file.metadata.num_rows} rows, but meta.json says {entry.rows}")
-        if path == schema.PROFILES and footer is None and file.num_row_groups >= _CACHED_ROW_GROUPS:
-            self._profiles_footer = file.metadata
-            self.memory_bytes = file.num_row_groups * file.metadata.num_columns * _COLUMN_CHUNK_BYTES
+        if footer is None and file.num_row_groups >= _CACHED_ROW_GROUPS:
+            self._footers[path] = file.metadata
+            self.memory_bytes += file.num_row_groups * file.metadata.num_columns * _COLUMN_CHUNK_BYTES
         return file
 
     def reading(self, path: str) -> AbstractContextManager[None]:

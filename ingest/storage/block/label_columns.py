@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 import pyarrow as pa
 
+from ingest.profiles.coverage import ranges
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block.files import BlockFiles
 from ingest.storage.block.symbol_tables import column
@@ -109,9 +110,10 @@ class LabelMaps(ColumnarSeries):
         return tuple(zip(names, map(self._values.__getitem__, self._value[pairs].tolist()), strict=True))
 
     def names_of(self, rows: I64) -> list[str]:
-        is_wanted = np.zeros(len(self), np.bool_)
-        is_wanted[rows] = True
-        return [self.names[code] for code in distinct(self._name[is_wanted[self._row]])[0].tolist()]
+        if len(self._name) == len(self) * len(self.names) and len(rows):  # every row has every label
+            return self.names
+        pairs = ranges(self._offsets[rows], self._offsets[rows + 1] - self._offsets[rows])[1]
+        return [self.names[code] for code in distinct(self._name[pairs])[0].tolist()]
 
     def column(self, name: str, series: I64) -> LabelColumn:
         if name not in self.names:

@@ -31,7 +31,7 @@ from ingest.storage.block.symbol_tables import column, decoded_bytes_of_files
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows
+from ingest.storage.parts.part import Rows, SeriesDigest, SeriesMatch, empty_rows
 from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 
@@ -68,8 +68,10 @@ class Block:
         self._label_sets: StoredLabels | None = None
         self._groups: GroupBounds | None = None
         self._rows: dict[int, RowColumns] = {}
+        self._rows_bytes = 0
         self._symbols: tuple[PartialSymbols, ...] = ()
         self.results = BlockResultCache(_RESULT_CACHE_BYTES)  #: query results, cached by callers
+        self.recent_matches: dict[tuple[Matcher, ...], SeriesMatch] = {}
         self.attached: BlockAttachment | None = None  #: set by callers; cleared by :meth:`forget`
 
     @classmethod
@@ -144,7 +146,8 @@ class Block:
     def memory_bytes(self) -> int:
         """Memory used by cached data."""
         cached = sum(one.memory_bytes for one in (self._files, self._series, self._label_sets) if one is not None)
-        cached += sum(rows.memory_bytes for rows in list(self._rows.values()))
+        cached += self._rows_bytes
+        cached += sum(one.possible.nbytes + one.undecided.nbytes for one in list(self.recent_matches.values()))
         cached += attached.memory_bytes if (attached := self.attached) is not None else 0
         return cached + sum(one.memory_bytes for one in self._symbols) + self.results.memory_bytes
 
@@ -153,16 +156,17 @@ class Block:
         with self._lock:
             self._files = BlockFiles(self.directory, self.meta)
             self._series, self._label_sets, self._symbols = None, None, ()
-            self._groups, self._rows = None, {}
+            self._groups, self._rows, self._rows_bytes = None, {}, 0
             self.attached = None
             self.results.clear()
+            self.recent_matches.clear()
 
     def forget_details(self) -> None:
         """Drop the cached symbols. With label sets, drop the rows too: a query needs few of the many row groups."""
         with self._lock:
             self._symbols = ()
             if self.has_label_sets:
-                self._rows = {}
+                self._rows, self._rows_bytes = {}, 0
 
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy all matchers, ascending."""
@@ -327,15 +331,17 @@ class Block:
         """Number of stacks in the block, plus one for the root."""
         return self.meta.file(schema.STACKS).rows + 1
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
         """Return the symbols of the nodes that have a non-zero value in ``node_self``.
 
         The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
         """
-        used = np.flatnonzero(node_self[1:] != 0) + 1  # several times faster on booleans
-        if not len(used):
+        if bounds is None:  # this scans the stacks of all services
+            used = np.flatnonzero(node_self[1:] != 0) + 1  # several times faster on booleans
+            bounds = int(used.min(initial=len(node_self))), int(used.max(initial=0))
+        first, last = bounds
+        if last < first:
             return empty_symbols(), node_self[:1]
-        first, last = int(used[0]), int(used[-1])
         found = self._symbols_for(first, last, lambda files: files.of(first, last))
         return found.symbols, found.pick(node_self)
 
@@ -383,6 +389,7 @@ class Block:
                 for group in missing:
                     check_wanted()
                     self._rows[group] = read_rows(file, group, self.meta.stats.series, self.has_label_sets)
+                    self._rows_bytes += self._rows[group].memory_bytes
                 return joined([self._rows[group] for group in groups])
 
     def _samples(

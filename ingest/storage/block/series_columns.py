@@ -30,7 +30,7 @@ _COLUMN_OF_LABEL: Final = {
 }
 _TEXTS: Final = ("profile_type", "service_name")
 _NUMBERS: Final = ("series_index", "rows", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
-_SERIES_BYTES: Final = 64  # the digest, the codes of the two texts, and the cached selection
+_SERIES_BYTES: Final = 64  # the digest, the codes of the two texts, and the kinds
 
 
 class BlockSeries(StoredLabels):
@@ -58,17 +58,22 @@ class BlockSeries(StoredLabels):
                 column(table, profiles, np.int64),
             )
             self._check_distinct()
-        self._selected: tuple[tuple[Matcher, ...], I64] = (), np.arange(len(self))
+        self._kinds = self._find_kinds()
         self.memory_bytes += _SERIES_BYTES * len(self)
         self.memory_bytes += sum(sys.getsizeof(text) + 8 for values, _ in self._texts.values() for text in values)
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the matching series. The last result is cached, because a query reads digests and then rows."""
-        key, (last_key, series) = tuple(matchers), self._selected
-        if key != last_key:
-            series = super().select(matchers)
-            self._selected = key, series
-        return series.copy()
+        """Return the matching series. The service and the type are matched once per run of series that share them."""
+        kinds, rest = np.arange(len(self._kinds) - 1), []
+        for matcher in matchers:
+            if matcher.name in _COLUMN_OF_LABEL and "" not in self._texts[_COLUMN_OF_LABEL[matcher.name]][0]:
+                kinds = kinds[self.column(matcher.name, self._kinds[kinds]).matches(matcher)]
+            else:
+                rest.append(matcher)
+        series = ranges(self._kinds[kinds], self._kinds[kinds + 1] - self._kinds[kinds])[1]
+        for matcher in rest:
+            series = series[self.column(matcher.name, series).matches(matcher)]
+        return series
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""
@@ -104,6 +109,9 @@ class BlockSeries(StoredLabels):
 
         One extra entry at the end is the total number of series.
         """
+        return self._kinds
+
+    def _find_kinds(self) -> I64:
         changes = np.zeros(len(self) + 1, np.bool_)
         changes[[0, -1]] = True
         for _, codes in self._texts.values():

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final
 
 import numpy as np
@@ -53,14 +54,14 @@ def _thinned(rows: I64, least: int) -> I64:
     return np.array(selected[1:], np.int64)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class PartialSymbols:
     """The symbols of a contiguous range of a block's stacks, plus the root."""
 
     symbols: Symbols
     before: int  #: number of the block's stacks before this range
 
-    @property
+    @cached_property
     def memory_bytes(self) -> int:
         return sum(getattr(self.symbols, name).nbytes for name in Symbols.__slots__)
 
@@ -104,7 +105,7 @@ class SymbolFiles:
 
     def _of_groups(self, first: int, end: int) -> PartialSymbols:
         """Return the stacks in these row groups, with the locations, functions and mappings that they refer to."""
-        tables = {schema.STACKS: self._read(schema.STACKS, first, end)}
+        tables = {schema.STACKS: self._read(schema.STACKS, first, end, schema.STACKS_SCHEMA.names)}
         first_rows = {schema.STACKS: int(self._starts[schema.STACKS][first]), schema.MAPPINGS: 0}
         needed = column(tables[schema.STACKS], "location_id", np.int64)
         tables[schema.LOCATIONS], first_rows[schema.LOCATIONS] = self._rows(schema.LOCATIONS, needed)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -26,7 +26,7 @@ from ingest.storage.head.head_kernels import (
 )
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.grouping import distinct, group_rows
-from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows, ordered_rows, series_digests
+from ingest.storage.parts.part import Rows, SeriesDigest, SeriesMatch, empty_rows, ordered_rows, series_digests
 from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 from ingest.storage.parts.series_table import SeriesTable
@@ -47,6 +47,7 @@ class HeadView:
     chunks: tuple[Chunk, ...]
     label_sets: SeriesTable | None
     groups: U32  #: see :class:`~ingest.storage.head.columns.HeadColumns`
+    recent_matches: dict[tuple[Matcher, ...], SeriesMatch] = field(default_factory=dict)
 
     @property
     def is_compacted(self) -> bool:
@@ -151,7 +152,7 @@ class HeadView:
         """Return the symbols that the samples' node numbers refer to."""
         return self.symbol_columns
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
         """Return all of the head's symbols, and ``node_self`` unchanged.
 
         Unlike a block, a head has all its symbols in memory, so there is no need to select a subset.

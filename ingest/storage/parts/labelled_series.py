@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import cached_property
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,8 +15,11 @@ from ingest.profiles.labels.sample_labels import can_label_samples
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.parts.grouping import Integers, distinct, group_rows
-from ingest.storage.parts.part import Part
+from ingest.storage.parts.part import Part, SeriesMatch
 from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn, Series
+
+#: Per part. A query matches its selector up to three times: for digests, for identities and for the result.
+_CACHED_MATCHES: Final = 4
 
 
 class LabelledSeries(ColumnarSeries):
@@ -80,34 +83,33 @@ class LabelledSeries(ColumnarSeries):
         return LabelColumn.overlaid(len(series), [(np.arange(len(series)), own), (lacking, of_samples)])
 
 
-@dataclass(frozen=True, slots=True)
-class SeriesMatch:
-    """The stored series that a selector matches, as ascending indexes."""
-
-    possible: I64  #: some of their samples may match
-    undecided: I64  #: the subset of ``possible`` in which that depends on sample labels
-
-    @property
-    def certain(self) -> I64:
-        """The series whose samples all match."""
-        return np.setdiff1d(self.possible, self.undecided) if len(self.undecided) else self.possible
-
-
 def match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
-    """Match a selector against the labels of the senders."""
+    """Match a selector against the labels of the senders. Callers must not modify the result."""
+    cache, key = part.recent_matches, tuple(matchers)
+    if (found := cache.get(key)) is None:
+        if len(cache) >= _CACHED_MATCHES:
+            cache.clear()
+        found = cache[key] = _match_series(part, matchers)
+    return found
+
+
+def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
     on_either = [one for one in matchers if can_label_samples(one.name)] if part.has_label_sets else []
     series = part.select_series([one for one in matchers if one not in on_either])
     is_undecided = np.zeros(len(series), np.bool_)
-    for matcher in on_either:
+    open_names = set()
+    for matcher in on_either if len(series) else ():
         column = part.series.column(matcher.name, series)
         is_open = _may_have_label_sets(part, series, column.codes < 0)
         # Compaction may have moved the matching groups to another block. The remaining row must still be found, so that
         # the querier ignores the row's uncompacted replicas.
         if is_open.any() and not part.is_compacted and matcher.name not in _sample_label_names(part):
             is_open[:] = False
+        if is_open.any():
+            open_names.add(matcher.name)
         is_possible = is_open | column.matches(matcher)
         series, is_undecided = series[is_possible], (is_undecided | is_open)[is_possible]
-    return SeriesMatch(series, series[is_undecided])
+    return SeriesMatch(series, series[is_undecided], frozenset(open_names))
 
 
 def possible_label_sets(part: Part, series: I64, matchers: Sequence[Matcher]) -> NDArray[np.bool_]:
@@ -137,7 +139,9 @@ def _may_have_label_sets(part: Part, series: I64, among: NDArray[np.bool_]) -> N
     if not among.any():
         return among
     types = part.series.column(LABEL_PROFILE_TYPE, series)
-    is_gauge: NDArray[np.bool_] = np.array([*map(is_gauge_id, types.values), False])
+    is_gauge = np.zeros(len(types.values) + 1, np.bool_)
+    for code in types.used():
+        is_gauge[code] = is_gauge_id(types.values[code])
     return among & ~is_gauge[types.codes]
 
 

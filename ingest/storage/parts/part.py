@@ -78,6 +78,20 @@ class SeriesDigest:
         return SeriesDigest(*(getattr(self, name)[index] for name in SeriesDigest.__slots__))
 
 
+@dataclass(frozen=True, slots=True)
+class SeriesMatch:
+    """The stored series that a selector matches, as ascending indexes."""
+
+    possible: I64  #: some of their samples may match
+    undecided: I64  #: the subset of ``possible`` in which that depends on sample labels
+    open_names: frozenset[str]  #: the labels on which it depends
+
+    @property
+    def certain(self) -> I64:
+        """The series whose samples all match."""
+        return np.setdiff1d(self.possible, self.undecided) if len(self.undecided) else self.possible
+
+
 class RowSource(SampleSource, Protocol):
     """The labels and samples of selected rows: those of a part, or their sample groups."""
 
@@ -151,6 +165,10 @@ class Part(RowSource, Protocol):
 
         The series indexes must be in ascending order.
         """
+
+    @property
+    def recent_matches(self) -> dict[tuple[Matcher, ...], SeriesMatch]:
+        """The cache of :func:`~ingest.storage.parts.labelled_series.match_series`."""
 
     @property
     def is_compacted(self) -> bool:

@@ -16,11 +16,16 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 
 
 @kernel
-def add_rows(node: U32, value: I64, offset: I64, count: I64, node_self: I64) -> None:
-    """Add the values of these rows to their nodes."""
+def add_rows(node: U32, value: I64, offset: I64, count: I64, node_self: I64) -> tuple[int, int]:
+    """Add the values of these rows to their nodes. Return the lowest and highest of these nodes, except the root."""
+    low, high = len(node_self), 0
     for i in range(len(offset)):
         for j in range(offset[i], offset[i] + count[i]):
-            node_self[node[j]] += value[j]
+            at = node[j]
+            node_self[at] += value[j]
+            if at:
+                low, high = min(low, at), max(high, at)
+    return low, high
 
 
 @kernel
@@ -65,6 +70,44 @@ def cell_totals(node: U32, value: I64, offset: I64, count: I64, cell: I64) -> I6
                 found[2, entry[node[j] - low]] += value[j]
             row = following[row]
     return found[:, :used].copy()
+
+
+@kernel
+def label_set_totals(
+    value: I64, offset: I64, count: I64, row: I64, cell: I64, offsets: I64, label_set: U32, size: U32, is_wanted: Any
+) -> tuple[I64, bool]:
+    """Sum the sample groups whose label set ``is_wanted``, by label set and by the cell of their row.
+
+    ``row`` maps the rows of the run to ``cell`` and ``offsets``. Returns int64[4, n] with cell, label set, total and
+    number of groups, and False if a group extends beyond its row.
+    """
+    head, following = np.full(cell.max() + 1, -1, np.int64), np.empty(len(row), np.int64)
+    groups = cells = used = 0
+    for i in range(len(row)):
+        following[i], head[cell[row[i]]] = head[cell[row[i]]], i
+        groups += offsets[row[i] + 1] - offsets[row[i]]
+        cells += following[i] < 0
+    found, entry = np.empty((4, min(groups, cells * is_wanted.sum())), np.int64), np.full(len(is_wanted), -1, np.int64)
+    for current in range(len(head)):
+        first, at = used, head[current]
+        while at >= 0:
+            end = offset[at]
+            for group in range(offsets[row[at]], offsets[row[at] + 1]):
+                start, end, own = end, end + size[group], label_set[group]
+                if end > offset[at] + count[at]:
+                    return found, False
+                if is_wanted[own]:
+                    if entry[own] < first:
+                        found[0, used], found[1, used], found[2, used], found[3, used] = current, own, 0, 0
+                        entry[own] = used
+                        used += 1
+                    total = 0
+                    for j in range(start, end):
+                        total += value[j]
+                    found[2, entry[own]] += total
+                    found[3, entry[own]] += 1
+            at = following[at]
+    return found[:, :used].copy(), True
 
 
 @kernel
@@ -151,6 +194,7 @@ def warm_up() -> None:
     add_rows(u32, i64, zero, i64, zero.copy())
     add_selected(u32, i64, mask, zero, i64, zero.copy())
     cell_totals(u32, i64, zero, i64, zero)
+    label_set_totals(i64, zero, i64, zero, zero, np.arange(2), u32, u32, mask)
     split_groups(np.arange(2), u32, u32, u32, mask)
     match_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
     row_totals(u32, i64, mask, mask, zero, i64, zero, zero.copy())

@@ -44,11 +44,11 @@ class SampleSource(Protocol):
     def symbols(self) -> Symbols:
         """Return the symbols that the samples' node numbers refer to."""
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
         """Return the symbols that are needed for the nodes with a non-zero value, and the values of these nodes.
 
         ``node_self`` has one int64 value per node. The returned values are indexed by the node numbers of the returned
-        symbols.
+        symbols. ``bounds``, if known, are the lowest and the highest node with a value, apart from the root.
         """
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
@@ -73,15 +73,17 @@ class SpanTotals:
 def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: SampleFilter) -> StackProfile:
     """Sum these rows' values per stack. See :meth:`ingest.storage.parts.part.Part.merge`."""
     node_self = np.zeros(part.node_count, np.int64)
-    if not (choice.picks_spans or choice.traces):
-        row_index = part.known_sums(row_index, node_self)
-    for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
-        mask = _sample_mask(run, choice)
-        if not len(mask):
-            add_rows(run.node, run.value, run.offset, run.count, node_self)
-        else:
-            add_selected(run.node, run.value, mask, run.offset, run.count, node_self)
-    symbols, node_self = part.symbols_for(node_self)
+    bounds = None
+    if choice.picks_spans or choice.traces:
+        for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
+            add_selected(run.node, run.value, _sample_mask(run, choice), run.offset, run.count, node_self)
+    else:
+        rest_index = part.known_sums(row_index, node_self)
+        runs = part.runs(rest_index, False, False)
+        added = [add_rows(run.node, run.value, run.offset, run.count, node_self) for run in runs]
+        if added and len(rest_index) == len(row_index):
+            bounds = min(low for low, _ in added), max(high for _, high in added)
+    symbols, node_self = part.symbols_for(node_self, bounds)
     if choice.picks_stacks:
         node_self[~selected_nodes(symbols, choice)] = 0
     if choice.function:

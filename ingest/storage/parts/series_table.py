@@ -126,6 +126,7 @@ class ColumnarSeries(ABC):
 def group_series(table: Series | ColumnarSeries, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:
     """Group series by the labels in ``names``. Return the labels of each group, and the group of each series."""
     columns = {name: table.column(name, series) for name in sorted(set(names))}
+    columns = {name: column for name, column in columns.items() if column.values}
     member, group = group_rows([column.codes + 1 for column in columns.values()], len(series))
     pairs = [
         [(name, column.values[code]) if code >= 0 else None for code in column.codes[member].tolist()]

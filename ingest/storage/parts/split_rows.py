@@ -12,13 +12,12 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import ranges
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.sample_labels import GROUP_ID_MASK
-from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.labelled_series import LabelledSeries, possible_label_sets
+from ingest.storage.parts.labelled_series import LabelledSeries
 from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.sample_kernels import split_groups
@@ -28,13 +27,15 @@ from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_sample
 BATCH_GROUPS: Final = 1 << 18
 
 
-def split_rows(part: Part, rows: Rows, matchers: Sequence[Matcher]) -> Iterator[SplitRows]:
-    """Split rows of a part that has label sets, in batches of whole series. Groups that cannot match are omitted."""
+def row_batches(rows: Rows) -> Iterator[Rows]:
+    """Divide rows into non-empty batches of whole series, with about ``BATCH_GROUPS`` sample groups each."""
+    if len(rows) and rows.profile_count <= BATCH_GROUPS:
+        yield rows
+        return
     first = np.flatnonzero(np.diff(rows.series.astype(np.int64), prepend=-1))
-    is_wanted = possible_label_sets(part, rows.series[first].astype(np.int64), matchers)
     batch = offsets_of(rows.profiles)[first] // BATCH_GROUPS
     for start, end in pairwise([*first[np.diff(batch, prepend=-1) > 0].tolist(), len(rows)]):
-        yield SplitRows(part, rows.take(np.arange(start, end)), is_wanted)
+        yield rows.take(np.arange(start, end))
 
 
 class SplitRows:
@@ -91,8 +92,8 @@ class SplitRows:
     def symbols(self) -> Symbols:
         return self._part.symbols()
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        return self._part.symbols_for(node_self)
+    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
+        return self._part.symbols_for(node_self, bounds)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
         """Return ``row_index`` unchanged, because precomputed sums cover whole rows."""

@@ -67,9 +67,9 @@ class WeightedRows:
         """Return the symbols of the part."""
         return self.part.symbols()
 
-    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
         """Return the symbols of the nodes that have a non-zero value, and the values of those nodes."""
-        return self.part.symbols_for(node_self)
+        return self.part.symbols_for(node_self, bounds)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
         """Return ``row_index`` unchanged, because precomputed sums are not weighted."""
