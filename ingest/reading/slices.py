@@ -33,7 +33,8 @@ LIGHT = frozenset({
 })  # fmt: skip
 LIGHT_TIMES = 8
 LIGHT_BYTES = 512 << 20
-#: A selection with at most this share of a block's series, such as one service of many, counts as this much of a block.
+#: A selection with at most this share of a block's series, such as one service of many, counts as half a block.
+#: Larger slices would save messages, but leave all threads but one idle.
 NARROW = 1 / 8
 
 
@@ -133,7 +134,7 @@ def _cost(block: BlockRef, selection: PartSelection | None) -> tuple[float, floa
     if share > NARROW:
         return 1, share * block.size_bytes
     # A sample takes about one byte. The rest of a larger block is span ids, which few queries read.
-    return NARROW, share * min(block.size_bytes, block.samples or block.size_bytes)
+    return 1 / 2, share * min(block.size_bytes, block.samples or block.size_bytes)
 
 
 def _all(lists: Iterable[list[T]]) -> list[T]:

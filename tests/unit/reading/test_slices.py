@@ -73,10 +73,10 @@ def test_large_blocks_share_a_slice_if_few_of_their_series_are_selected() -> Non
     assert [len(one.blocks) for one in sliced(request)] == [2, 1]
 
 
-def test_one_service_of_many_is_read_in_one_slice_however_many_span_ids_the_blocks_have() -> None:
+def test_one_service_of_many_is_read_in_few_slices_however_many_span_ids_the_blocks_have() -> None:
     blocks = [BlockRef(str(one), TENANT, TENANT, 50 << 20, series=9000, samples=10**7) for one in range(20)]
     parts = [PartSelection(one.part_id, whole=bytes(8 * 40)) for one in blocks]
-    assert len(sliced(ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 1, blocks=blocks, parts=parts))) == 1
+    assert len(sliced(ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 1, blocks=blocks, parts=parts))) == 3
 
 
 def test_query_that_reads_no_samples_has_fewer_slices() -> None:
