@@ -14,12 +14,13 @@ import redis
 
 from ingest.adapters.cluster.pending_uploads import TTL_SECONDS, PendingUploads, publish_oldest
 from ingest.adapters.read_path.redis_sources import RedisSources, send_reply
-from ingest.adapters.redis.keys import read_queue
+from ingest.adapters.redis.keys import FOREGROUND_KEY, read_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import UnavailableError
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
 from tests.integration.ring.conftest import Server
+from tests.support.cluster.cluster import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -76,7 +77,8 @@ def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     with responding(server, dict.fromkeys(SOURCES, RESPONDS)) as contacted:
         assert read(client) == {"a": ord("a"), "b": ord("b")}
     assert sorted(contacted) == ["a", "b"]
-    assert set(client.keys("phlare:*")) <= {b"phlare:foreground"}, "nothing is left of the requests"
+    wait_for(lambda: not client.exists(FOREGROUND_KEY), 5, "background reads may continue")
+    assert client.keys("phlare:*") == [], "nothing is left of the requests"
 
 
 def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:

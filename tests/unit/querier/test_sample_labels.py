@@ -224,9 +224,15 @@ def test_an_output_with_too_many_label_sets_is_split(blocks, tmp_path):
 
 @pytest.mark.parametrize(
     ("selector", "step_ms", "reads_blocks"),
-    [('{route="/a", version="2"}', MS_PER_HOUR, False), ('{pod="1"}', MS_PER_HOUR, True), ("{}", 60_000, True)],
+    [
+        ('{route="/a", version="2"}', MS_PER_HOUR, False),
+        ('{service_name="shop"}', MS_PER_HOUR, False),
+        ('{pod="1"}', MS_PER_HOUR, True),
+        ("{}", 60_000, True),
+    ],
 )
-def test_totals_by_release_and_route_come_from_roll_ups(blocks, tmp_path, selector, step_ms, reads_blocks):
+def test_totals_by_release_and_route_come_from_roll_ups(blocks, tmp_path, selector, step_ms, reads_blocks, monkeypatch):
+    monkeypatch.setattr("ingest.storage.rollups.calls.ROW_GROUP_ROWS", 1)
     stored = Stored([], compacted(blocks, tmp_path, NS_PER_DAY))
     query = selection(selector, None, MS_PER_HOUR), step_ms, ["service_name", "route", "__profile_type__"]
     assert cells(stored.querier().totals(*query)) == cells(Stored([], blocks).querier().totals(*query))
