@@ -35,7 +35,7 @@ from ingest.querier.types import MissingSource, SourceReport, UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.block.result_cache import BlockResultCache
-from ingest.storage.files.bucket import Bucket, reader_threads
+from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
@@ -189,7 +189,8 @@ class RollupQuerier:
 
         stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns) if blocks else ()
         wanted = [one for one in stored if one.block in blocks]
-        with ThreadPoolExecutor(reader_threads(self._bucket), "rollups") as pool:
+        # Threads hide network latency, but contend for the GIL.
+        with ThreadPoolExecutor(1 if isinstance(self._bucket, LocalBucket) else _AT_ONCE, "rollups") as pool:
             return {one.block: found for one, found in zip(wanted, pool.map(read, wanted), strict=True) if found}
 
     def _costs(

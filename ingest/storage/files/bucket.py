@@ -215,11 +215,6 @@ class LocalBucket:
                 folder = folder.parent
 
 
-def reader_threads(bucket: Bucket) -> int:
-    """Return how many small objects to decode at once. Threads hide network latency, but contend for the GIL."""
-    return 1 if isinstance(bucket, LocalBucket) else 8
-
-
 def _walk(folder: Path) -> Iterator[tuple[Path, str]]:
     """Yield (parent, name) for each object below ``folder``, or nothing if it does not exist."""
     for parent, _, names in os.walk(folder):
