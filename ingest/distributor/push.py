@@ -38,7 +38,6 @@ from ingest.profiles.labels.labels import (
     byte_length,
     prepare_series_labels,
 )
-from ingest.profiles.labels.sample_labels import LabelSet
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import claimed_bytes as claimed_size
 from ingest.profiles.prepare import PreparedGroup, PreparedProfile, inflate_profile, prepare_message
@@ -492,9 +491,7 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
     return _Item(result, prepared, list(map(_PLACEMENT, groups))) if groups else _Item(result)
 
 
-def _stored(
-    groups: Sequence[FastPathGroup | PreparedGroup], label_sets: Sequence[LabelSet]
-) -> tuple[Collection[str], int, int]:
+def _stored(groups: Sequence[FastPathGroup | PreparedGroup], label_sets: bytes) -> tuple[Collection[str], int, int]:
     """Return the profile ids of the groups, their number of samples, and the number of series that queries see."""
     if not groups:
         return (), 0, 0

@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from ingest.jit.compilation import DIRECT_KERNELS, OptionalKernels
 from ingest.profiles import fast_path_kernels as kernels
+from ingest.profiles.label_set_kernels import HAS_REPEATED_NAME, LONGEST_VALUE, MOST_LABELS, digest_label_sets
 from ingest.profiles.labels.sample_labels import (
-    LabelSet,
+    BEFORE_TEXT,
+    BETWEEN_SETS,
     can_label_samples,
-    decode_label_sets,
     decode_pairs,
     label_sets_within,
 )
@@ -28,6 +28,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, declared_language
 from ingest.profiles.pprof.normalize import (
     SLOT_SEED,
+    describe_types,
     dropped_of,
     plain_type,
     repaired_types,
@@ -38,9 +39,9 @@ from ingest.profiles.pprof.source import around_build_id
 from ingest.profiles.prepare import NEVER_NS, StoredSeries, has_gauge, stored_series
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.group_kinds import Kind
-from ingest.profiles.record.identity import labelled_profile_id, profile_id_in
-from ingest.profiles.record.record import PUSH_MAGIC, frame_body, text_columns, with_label_sets
-from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts, TextColumns, check_counts
+from ingest.profiles.record.identity import profile_id_in
+from ingest.profiles.record.record import PUSH_MAGIC, frame_body, text_columns
+from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts, check_counts
 from ingest.profiles.stacks.columns import I64, Labels, SampleType
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
@@ -48,12 +49,12 @@ from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
 #: Typed as Any because most arguments are unpacked from tuples whose length the type checker does not know.
 _read_profile: Any = kernels.read_profile
 _pack_record: Any = kernels.pack_record
+_pack_labelled_record: Any = kernels.pack_labelled_record
 _IS_AWAITED = OptionalKernels(DIRECT_KERNELS)
 #: Entries per cache, and the maximum size of a cache key in bytes.
 _CACHE_SIZE, _MAX_CACHED_BYTES = 16_384, 1024
 #: Records with more groups are not cached: their combination of labels rarely repeats.
 _MAX_CACHED_GROUPS = 8
-_NAMES, _ENCODED = attrgetter("names"), attrgetter("encoded")
 
 
 class FastPathGroup(NamedTuple):
@@ -85,7 +86,7 @@ class FastPathProfile:
     suspects: tuple[Suspect, ...]
     rejected_groups: tuple[Rejection, ...] = ()
     damaged_text: str = ""
-    label_sets: tuple[LabelSet, ...] = ()  #: if set, ``groups`` has one entry for the samples of all label sets
+    label_sets: bytes = b""  #: encoded; if set, ``groups`` has one entry for the samples of all label sets
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[FastPathGroup]) -> bytes:
         """Encode ``groups`` as a push record. Raises ``RecordError`` if an ingester would reject the record."""
@@ -93,12 +94,12 @@ class FastPathProfile:
         has_few_texts = self.text_bytes <= _MAX_CACHED_BYTES and len(groups) <= _MAX_CACHED_GROUPS
         kinds = tuple(zip(labels, types, periods, strict=True))
         texts = (_cached_texts if has_few_texts else _texts)(tenant, kinds, numbers)
-        if self.label_sets:
-            chosen = _all_groups(len(self.label_sets), len(labels[0]))
-            texts = chosen, *with_label_sets(TextColumns(*texts[1:]), len(labels[0]), self.label_sets)
-            ids *= len(chosen)
         lengths = np.zeros(len(Counts._fields), np.int64)
-        body = _pack_record(*self.columns, *texts, np.frombuffer(b"".join(ids), np.uint8), lengths)
+        if self.label_sets:
+            profile_id, label_sets = np.frombuffer(ids[0], np.uint8), np.frombuffer(self.label_sets, np.uint8)
+            body = _pack_labelled_record(*self.columns, *texts, profile_id, label_sets, lengths)
+        else:
+            body = _pack_record(*self.columns, *texts, np.frombuffer(bytearray().join(ids), np.uint8), lengths)
         counts = Counts._make(lengths.tolist())
         if self.label_sets or not has_few_texts:
             check_counts(counts)
@@ -114,12 +115,13 @@ def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tu
 _cached_texts = lru_cache(_CACHE_SIZE)(_texts)
 
 
-@lru_cache(256)
-def _all_groups(count: int, label_count: int) -> I64:
-    """Return ``chosen`` for ``pack_record``, for groups of which only the first carries the labels of the series."""
-    chosen = np.zeros((count, 2), np.int64)
-    chosen[:, 0], chosen[0, 1] = np.arange(count), label_count
-    return chosen
+class _Types(NamedTuple):
+    """The sample types and the period type of a profile."""
+
+    sample_types: tuple[SampleType, ...]
+    period_type: SampleType
+    is_gauge: bool
+    description: str  #: for :func:`with_head`
 
 
 class FastPathDecoder:
@@ -169,36 +171,35 @@ class FastPathDecoder:
             return None
         numbers = report.tolist()
         declared_ns, time_ns, duration_ns, period, language, names, sent = numbers[
-            kernels.AT_DECLARED : kernels.AT_COUNTERS
+            kernels.AT_DECLARED : kernels.AT_SUMMARY
         ]
-        of_types, *of_sets = texts.tobytes().split(kernels.BEFORE_SET)
+        of_types, label_names, of_sets = texts.tobytes().split(BETWEEN_SETS, 2)
         types = (_cached_types if len(of_types) <= _MAX_CACHED_BYTES else _types)(of_types)
         if types is None or check_window(declared_ns, limits, now_ns) is not None:
             return None
-        is_gauge = (_cached_has_gauge if len(of_types) <= _MAX_CACHED_BYTES else has_gauge)(types[0])
-        has_sets = any(of_sets) and not is_gauge and time_ns >= label_sets_from_ns
+        sample_types, period_type, is_gauge, description = types
+        has_sets = label_names and not is_gauge and time_ns >= label_sets_from_ns
         sender = self._cached_series(b"", False) if has_sets else None
-        label_sets = self._unchanged_sets(sender.labels, of_sets) if sender else ()
         series = []
-        if not label_sets:
-            series = [one for of_set in of_sets if (one := self._cached_series(of_set, is_gauge))]
-            if len({one.placement for one in series}) < len(of_sets):  # groups need dropping or merging
-                return None
-            label_sets = label_sets_within(sender.labels, [one.labels for one in series]) if sender else ()
-        if sender and label_sets:
-            head = np.array(with_head([(0, 0)], *types, period, duration_ns), np.uint64)
-            profile_id = labelled_profile_id(sender.digest, time_ns, label_sets, rows[:, 1:] + head)
-            groups = [FastPathGroup(sender.labels, *types, profile_id, sender.placement, numbers[kernels.AT_ROWS], 0)]
+        if sender and self._accepts(sender.labels, label_names, numbers[kernels.AT_SUMMARY : kernels.AT_COUNTERS]):
+            label_sets = of_sets
         else:
-            counts, *lanes = rows.T.tolist()
-            digests = with_head(list(zip(*lanes, strict=True)), *types, period, duration_ns)
-            groups = [
-                FastPathGroup(
-                    one.labels, *types, profile_id_in(one.digest, time_ns, *digests[at]), one.placement, counts[at], at
-                )
-                for at, one in enumerate(series)
-            ]
-        suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), types[0], duration_ns)
+            each = of_sets.split(BETWEEN_SETS)
+            series = [one for of_set in each if (one := self._cached_series(of_set, is_gauge))]
+            if len({one.placement for one in series}) < len(each):  # groups need dropping or merging
+                return None
+            label_sets = label_sets_within(sender.labels, [one.labels for one in series]) if sender else b""
+        if sender and label_sets:
+            series, counts = [sender], [numbers[kernels.AT_ROWS]]
+            digests = [digest_label_sets(np.frombuffer(label_sets, np.uint8), rows)]
+        else:
+            counts, digests = rows[:, 0].tolist(), rows[:, 1:].tolist()
+        groups = []
+        for at, digest in enumerate(with_head(digests, description, period, duration_ns)):
+            labels, hasher, placement = series[at]
+            profile_id = profile_id_in(hasher, time_ns, *digest)
+            groups.append(FastPathGroup(labels, sample_types, period_type, profile_id, placement, counts[at], at))
+        suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), sample_types, duration_ns)
         if (odd_time := suspect_time(declared_ns, duration_ns, now_ns)) is not None:
             suspects.append(odd_time)
         counters = numbers[kernels.AT_COUNTERS :]
@@ -214,21 +215,19 @@ class FastPathDecoder:
             label_sets=label_sets,
         )
 
-    def _unchanged_sets(self, sender: Labels, encoded: Sequence[bytes]) -> tuple[LabelSet, ...]:
-        """Return the label sets if no rule, limit or label of the sender can affect them, or else an empty tuple.
+    def _accepts(self, sender: Labels, names: bytes, summary: Sequence[int]) -> bool:
+        """Return whether no rule, limit or label of the sender can affect the label sets.
 
         This is the usual case. It needs no cache entry per sender and label set, of which a fleet has too many.
         """
         limits = self._limits
-        longest = min(limits.max_label_name_length, limits.max_label_value_length)
-        if limits.ingestion_relabeling_rules or max(map(len, encoded)) > longest:
-            return ()
-        label_sets = decode_label_sets(encoded)
-        sender_names = tuple(dict(sender))
-        for names in set(map(_NAMES, label_sets)):
-            if not _can_extend(sender_names, names, limits.max_label_names_per_series):
-                return ()
-        return label_sets if len(set(map(_ENCODED, label_sets))) == len(label_sets) else ()
+        return (
+            not (limits.ingestion_relabeling_rules or summary[HAS_REPEATED_NAME])
+            and summary[LONGEST_VALUE] <= limits.max_label_value_length
+            and len(sender) + summary[MOST_LABELS] <= limits.max_label_names_per_series
+            and len(names) <= _MAX_CACHED_BYTES
+            and _can_extend(tuple(dict(sender)), names, limits.max_label_name_length)
+        )
 
     def _cached_series(self, texts: bytes, is_gauge: bool) -> StoredSeries | None:
         return (_known_series if len(texts) + self._label_bytes <= _MAX_CACHED_BYTES else _series)(
@@ -248,17 +247,19 @@ _known_series = lru_cache(_CACHE_SIZE)(_series)
 
 
 @lru_cache(256)
-def _can_extend(sender: tuple[str, ...], names: tuple[str, ...], limit: int) -> bool:
-    """Return whether sample labels with these names can be added to a sender's labels as they are."""
-    return len({*sender, *filter(can_label_samples, names)} - {""}) == len(sender) + len(names) <= limit
+def _can_extend(sender: tuple[str, ...], encoded: bytes, max_name_bytes: int) -> bool:
+    """Return whether sample labels with the encoded names can be added to a sender's labels as they are."""
+    names = [name.decode() for name in encoded.split(BEFORE_TEXT)[1:] if 0 < len(name) <= max_name_bytes]
+    return len({*sender, *filter(can_label_samples, names)}) == len(sender) + encoded.count(BEFORE_TEXT)
 
 
-def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:
+def _types(texts: bytes) -> _Types | None:
     """Decode the sample types and the period type from their names and units. Return None if they are invalid."""
-    *named, period_type = decode_pairs(texts)
-    sample_types = repaired_types(named)
-    return None if isinstance(sample_types, Rejection) else (sample_types, plain_type(*period_type))
+    *named, period = decode_pairs(texts)
+    sample_types, period_type = repaired_types(named), plain_type(*period)
+    if isinstance(sample_types, Rejection):
+        return None
+    return _Types(sample_types, period_type, has_gauge(sample_types), describe_types(sample_types, period_type))
 
 
 _cached_types = lru_cache(_CACHE_SIZE)(_types)
-_cached_has_gauge = lru_cache(_CACHE_SIZE)(has_gauge)

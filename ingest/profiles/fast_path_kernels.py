@@ -14,6 +14,7 @@ import numpy as np
 from ingest.jit.byte_copy import copy_bytes
 from ingest.jit.decorators import kernel
 from ingest.jit.leaf import leaf
+from ingest.profiles.label_set_kernels import SUMMARY_SIZE, encode_label_sets
 from ingest.profiles.pprof.check_kernels import TRUNCATED_STRINGS, check_records
 from ingest.profiles.pprof.decode import COLUMNS, FREE_BYTES, MAX_BYTES_PER_RAW_BYTE
 from ingest.profiles.pprof.digest_kernels import digest_strings
@@ -56,9 +57,10 @@ from ingest.profiles.stacks.columns import I64, U8, U32, U64
 
 #: Indices into the report. It starts with the symbol counts in the order of a record header. Then come the total row
 #: count, the sample type count, whether rows have trace ids, the declared and the stored timestamp, and so on. The
-#: normalisation counters are last.
+#: summary of the label sets and the normalisation counters are last.
 AT_ROWS, AT_TYPES, AT_TRACED = range(7, 10)
-AT_DECLARED, AT_TIME, AT_DURATION, AT_PERIOD, AT_LANGUAGE, AT_NAMES, AT_SENT, AT_COUNTERS = range(10, 18)
+AT_DECLARED, AT_TIME, AT_DURATION, AT_PERIOD, AT_LANGUAGE, AT_NAMES, AT_SENT, AT_SUMMARY = range(10, 18)
+AT_COUNTERS = AT_SUMMARY + SUMMARY_SIZE
 REPORT_SIZE = AT_COUNTERS + COUNTERS
 
 #: Indices into ``bounds``.
@@ -67,9 +69,6 @@ MAX_TYPES, MAX_SAMPLES, MAX_SAMPLE_LABELS, MAX_STRING_BYTES, MAX_DEPTH, MAX_GROU
 #: Index of Go in the list of languages.
 GO = 0
 
-#: Separator bytes that never occur in UTF-8. One precedes each string, the other each label set.
-_TEXT, _SET = 0xFF, 0xFE
-BEFORE_TEXT, BEFORE_SET = bytes([_TEXT]), bytes([_SET])
 _QUOTE, _BACKSLASH, _SPACE = 0x22, 0x5C, 0x20
 
 
@@ -101,49 +100,6 @@ def _tables(raw: U8, header: I64) -> Any:
         )  # fmt: skip
         is_read = status == OK
     return is_read, types, samples, refs, values, labels, mappings, locations, lines, functions, strings
-
-
-@kernel
-def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, digests: U64, reserved: U64) -> I64:
-    """Return the string indices that describe the profile's types and label groups, as one flat array.
-
-    The sample types come first, then the period type. The groups follow. Each group starts with the separator -1,
-    followed by its label names and values.
-    """
-    rows = np.empty(2 * len(types) + 2 + len(members) + 2 * len(labels), np.int64)
-    for index in range(len(types)):
-        rows[2 * index], rows[2 * index + 1] = types[index, 0], types[index, 1]
-    count = 2 * len(types) + 2
-    rows[count - 2], rows[count - 1] = header[PERIOD_TYPE], header[PERIOD_UNIT]
-    for sample in members:
-        rows[count] = -1
-        count += 1
-        for row in range(samples[sample, 2], samples[sample + 1, 2]):
-            key, value = labels[row, 0], labels[row, 1]
-            is_stored = value != 0
-            for index in range(len(reserved) if is_stored else 0):
-                is_stored &= digests[key, 0] != reserved[index, 0] or digests[key, 1] != reserved[index, 1]
-            if is_stored:
-                rows[count], rows[count + 1] = key, value
-                count += 2
-    return rows[:count]
-
-
-@kernel
-def _joined(raw: U8, strings: I64, rows: I64) -> U8:
-    """Concatenate the strings that :func:`_named` selected, each preceded by a separator."""
-    size = len(rows)
-    for row in rows:
-        size += strings[row, 1] if row >= 0 else 0
-    out = np.empty(size, np.uint8)
-    at = 0
-    for row in rows:
-        out[at] = _TEXT if row >= 0 else _SET
-        at += 1
-        if row >= 0:
-            copy_bytes(out, at, raw, strings[row, 0], strings[row, 1])
-            at += strings[row, 1]
-    return out
 
 
 @kernel
@@ -263,7 +219,7 @@ def pack_record(
 ) -> U8:  # fmt: skip
     """Encode selected groups from :func:`read_profile` as a record body, and fill in ``counts``.
 
-    chosen: int64[g, 2], the index and the label count of each group. texts, ids: read-only. The layout is that of
+    chosen: int64[g, 2], the index and the label count of each group. The layout is that of
     :func:`ingest.profiles.record.record_columns.pack_body`.
     """
     total, types, groups = report[AT_ROWS], report[AT_TYPES], len(chosen)
@@ -318,6 +274,34 @@ def pack_record(
 
 
 @kernel
+def pack_labelled_record(
+    wide: U64, narrow: U32, single: U8, rows: U64, report: I64, chosen: I64, lengths: U32, refs: U32, texts: U8,
+    profile_id: U8, label_sets: U8, counts: I64,
+) -> U8:  # fmt: skip
+    """Like :func:`pack_record`, for all groups as one profile with label sets.
+
+    ``chosen``, ``lengths``, ``refs`` and ``texts`` describe one group with the sender's labels. The other groups repeat
+    its types and id.
+    """
+    groups, first_type = len(rows), 2 * chosen[0, 1]
+    every = np.zeros((groups, 2), np.int64)
+    every[0, 1] = chosen[0, 1]
+    all_refs = np.empty(first_type + groups * (len(refs) - first_type), np.uint32)
+    at = _append(all_refs, 0, refs[:first_type])
+    ids = np.empty(groups * len(profile_id), np.uint8)
+    for group in range(groups):
+        every[group, 0] = group
+        at = _append(all_refs, at, refs[first_type:])
+        copy_bytes(ids, group * len(profile_id), profile_id, 0, len(profile_id))
+    all_lengths = np.empty(len(lengths) + 1, np.uint32)
+    all_lengths[_append(all_lengths, 0, lengths)] = len(label_sets)
+    all_texts = np.empty(len(texts) + len(label_sets), np.uint8)
+    copy_bytes(all_texts, 0, texts, 0, len(texts))
+    copy_bytes(all_texts, len(texts), label_sets, 0, len(label_sets))
+    return pack_record(wide, narrow, single, rows, report, every, all_lengths, all_refs, all_texts, ids, counts)
+
+
+@kernel
 def read_profile(
     raw: U8, now_ns: int, reserved: U64, bounds: I64, language: int, before: U8, after: U8, suffixes: U8,
     suffix_offsets: I64, suffix_languages: I64, prefixes: U8, prefix_offsets: I64, prefix_languages: I64, seed: Any,
@@ -326,7 +310,8 @@ def read_profile(
     """Decode, validate and normalise a profile. Return empty arrays if it needs the slow path.
 
     Returns five arrays. The first three contain the columns, grouped by element width. The fourth is a uint64[G, 3]
-    with each group's row count and digest. The fifth contains the strings of the types and group labels.
+    with each group's row count and digest. The fifth has the names and units of the sample types and of the period
+    type, the label names and the label set of each group, see :func:`encode_label_sets`.
 
     raw: uint8[n], read-only. reserved: as for ``group_samples``. language: as declared by the agent, or -1. before,
     after: bytes to wrap each build id in; empty to leave it unchanged. report: int64[REPORT_SIZE], zeroed.
@@ -382,6 +367,12 @@ def read_profile(
     sets, spans, traces, members = group_samples(raw, selected, samples, labels, strings, digests, reserved, seed)
     if len(members) > bounds[MAX_GROUPS]:
         return nothing
+    of_types = np.empty(types.size + 2, np.int64)
+    _append(of_types, _append(of_types, 0, types.ravel()), header[PERIOD_TYPE : PERIOD_UNIT + 1])
+    summary = report[AT_SUMMARY:AT_COUNTERS]
+    texts = encode_label_sets(raw, strings, digests, reserved, samples, labels, members, of_types, summary)
+    if len(texts) == 0:
+        return nothing
     offsets, nodes, spans, traces, sums, row_digests = merge_rows(
         selected, samples, values, len(types), leaves, node_digests, sets, spans, traces, len(members), seed
     )
@@ -400,7 +391,6 @@ def read_profile(
     ):  # fmt: skip
         report[index] = count
     wide, narrow, single = _by_width(symbols, parents, node_locations, nodes, sums, spans, traces.ravel())
-    texts = _joined(raw, strings, _named(types, header, samples, labels, members, digests, reserved))
     return wide, narrow, single, rows_of, texts
 
 
@@ -412,4 +402,8 @@ def warm_up() -> None:
     wide, narrow, single, rows, _ = read_profile(
         raw, 0, reserved, bounds, -1, texts, texts, *marks, np.uint64(1), report
     )
-    pack_record(wide, narrow, single, rows, report, np.zeros((0, 2), np.int64), refs, refs, raw, raw, report.copy())
+    columns, chosen = (wide, narrow, single, rows, report), np.zeros((1, 2), np.int64)
+    pack_record(*columns, chosen[:0], refs, refs, texts, texts, report.copy())
+    pack_labelled_record(
+        *columns[:3], np.zeros((1, 3), np.uint64), report, chosen, refs, refs, texts, raw, raw, report.copy()
+    )

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ingest.profiles.label_set_kernels import digest_label_sets
 from ingest.profiles.labels.labels import (
     LABEL_SAMPLE_LABELS,
     LABEL_TYPE,
@@ -24,17 +25,24 @@ from ingest.profiles.labels.labels import (
 from ingest.profiles.labels.profile_type import is_gauge_type
 from ingest.profiles.labels.relabel import RelabelRule, relabel
 from ingest.profiles.labels.relabel_text import relabeling_of
-from ingest.profiles.labels.sample_labels import LabelSet, label_sets_within
+from ingest.profiles.labels.sample_labels import label_sets_within
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.go import without_type_parameters
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.language import Language, language_of
-from ingest.profiles.pprof.normalize import NormalizedProfile, merge_rows, normalize, sample_types_of
+from ingest.profiles.pprof.normalize import (
+    NormalizedProfile,
+    describe_types,
+    merge_rows,
+    normalize,
+    sample_types_of,
+    with_head,
+)
 from ingest.profiles.pprof.source import with_source
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.record.identity import labelled_profile_id, profile_id_in, series_digest
+from ingest.profiles.record.identity import profile_id_in, series_digest
 from ingest.profiles.record.record import encode_record
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
@@ -77,7 +85,7 @@ class PreparedProfile:
     rejected_groups: tuple[Rejection, ...] = field(default=())  #: invalid label sets; the other groups are stored
     suspects: tuple[Suspect, ...] = ()  #: likely mistakes that do not cause a rejection
     damaged_text: str = ""  #: the first string that was not valid UTF-8, after repair
-    label_sets: tuple[LabelSet, ...] = ()  #: one per group if the groups are stored as one profile of the sender
+    label_sets: bytes = b""  #: encoded, one per group, if the groups are stored as one profile of the sender
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[ProfileGroup]) -> bytes:
         """Encode ``groups`` as a push record."""
@@ -209,7 +217,7 @@ def _prepared(
     groups: tuple[PreparedGroup, ...] = ()
     series: list[StoredSeries] = []
     rejected: tuple[Rejection, ...] = ()
-    label_sets: tuple[LabelSet, ...] = ()
+    label_sets = b""
     if not normalized.sample_types:
         dropped, suspects = {DROPPED_BY_RULES: 1}, []
     else:
@@ -221,7 +229,7 @@ def _prepared(
         if checked.time_ns >= label_sets_from_ns and not has_gauge(normalized.sample_types):
             for sender in _series_of_sets([()], tenant, series_labels, False, limits)[0]:
                 label_sets = label_sets_within(sender.labels, [one.labels for one in series])
-                series = [sender] * len(label_sets) or series
+                series = [sender] * len(series) if label_sets else series
         if series:
             groups = _groups(normalized, series, group_of_set, checked.time_ns, label_sets)
     return PreparedProfile(
@@ -310,17 +318,18 @@ def _groups(
     series: Sequence[StoredSeries],
     group_of_set: list[int],
     time_ns: int,
-    label_sets: Sequence[LabelSet],
+    label_sets: bytes,
 ) -> tuple[PreparedGroup, ...]:
     """Return one group per series. Label sets that map to the same series are merged."""
     rows = merge_rows(normalized, group_of_set, len(series))
     has_spans, has_traces = rows.spans.any(), rows.traces.any()
+    head = describe_types(normalized.sample_types, normalized.period_type), normalized.period, normalized.duration_ns
     if label_sets:
-        ids = [labelled_profile_id(series[0].digest, time_ns, label_sets, np.array(rows.digests, np.uint64))] * len(
-            series
-        )
+        [digest] = with_head([digest_label_sets(np.frombuffer(label_sets, np.uint8), rows.digests)], *head)
+        digests = [digest] * len(series)
     else:
-        ids = [profile_id_in(one.digest, time_ns, *digest) for one, digest in zip(series, rows.digests, strict=True)]
+        digests = with_head(rows.digests.tolist(), *head)
+    ids = [profile_id_in(one.digest, time_ns, *digest) for one, digest in zip(series, digests, strict=True)]
     groups = []
     for group, one in enumerate(series):
         first, last = rows.offsets[group], rows.offsets[group + 1]

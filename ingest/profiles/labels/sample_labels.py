@@ -6,7 +6,7 @@ whose labels are those of the series and of the label set together.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -27,7 +27,6 @@ class LabelSet(NamedTuple):
     """The sample labels of one group."""
 
     labels: Labels
-    names: tuple[str, ...]
     encoded: bytes
     fingerprint: int  #: 0 for the empty set
 
@@ -35,7 +34,7 @@ class LabelSet(NamedTuple):
     def of(cls, labels: Labels) -> LabelSet:
         """Build the set from labels that are sorted by name."""
         encoded = b"".join([BEFORE_TEXT + text.encode() for text in chain.from_iterable(labels)])
-        return cls(labels, tuple([name for name, _ in labels]), encoded, fingerprint(labels) if labels else 0)
+        return cls(labels, encoded, fingerprint(labels) if labels else 0)
 
 
 def can_label_samples(name: str) -> bool:
@@ -43,8 +42,8 @@ def can_label_samples(name: str) -> bool:
     return name != LABEL_SERVICE_NAME and not name.startswith("__")
 
 
-def label_sets_within(sender: Labels, groups: Iterable[Labels]) -> tuple[LabelSet, ...]:
-    """Return the labels that each group has in addition to those of its sender.
+def label_sets_within(sender: Labels, groups: Iterable[Labels]) -> bytes:
+    """Return the encoded labels that each group has in addition to those of its sender.
 
     The result is empty if no group has any. It is also empty if the groups need series of their own, for example
     because a relabelling rule derives their service from a sample label.
@@ -54,9 +53,9 @@ def label_sets_within(sender: Labels, groups: Iterable[Labels]) -> tuple[LabelSe
     for labels in groups:
         own = tuple([pair for pair in labels if pair not in shared])
         if len(labels) - len(own) != len(sender) or not all(can_label_samples(name) for name, _ in own):
-            return ()
-        found.append(LabelSet.of(own))
-    return tuple(found) if any(one.labels for one in found) else ()
+            return b""
+        found.append(LabelSet.of(own).encoded)
+    return BETWEEN_SETS.join(found) if any(found) else b""
 
 
 def decode_pairs(encoded: bytes) -> list[tuple[str, str]]:
@@ -82,6 +81,6 @@ class _LabelSetCache(dict[bytes, LabelSet]):
 _cache = _LabelSetCache()
 
 
-def decode_label_sets(encoded: Sequence[bytes]) -> tuple[LabelSet, ...]:
+def decode_label_sets(encoded: bytes) -> tuple[LabelSet, ...]:
     """Decode label sets whose labels may be in any order. Raises ValueError."""
-    return tuple(map(_cache.__getitem__, encoded))
+    return tuple(map(_cache.__getitem__, encoded.split(BETWEEN_SETS)))

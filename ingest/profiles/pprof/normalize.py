@@ -89,7 +89,7 @@ class Rows:
     spans: U64
     traces: U64  #: uint64[r, 2]; or uint64[0, 2] when no sample has one
     values: I64  #: flat; one block per group, ordered by sample type and then by row
-    digests: list[list[int]]  #: two 64-bit lanes for each group
+    digests: U64  #: uint64[G, 2], of each group's samples
     type_count: int
 
     def values_of(self, group: int) -> I64:
@@ -175,9 +175,7 @@ def merge_rows(normalized: NormalizedProfile, group_of_set: list[int], group_cou
         group_count,
         SLOT_SEED,
     )
-    n = normalized
-    mixed = with_head(digests.tolist(), n.sample_types, n.period_type, n.period, n.duration_ns)
-    return Rows(offsets.tolist(), nodes, spans, traces, values, mixed, type_count)
+    return Rows(offsets.tolist(), nodes, spans, traces, values, digests, type_count)
 
 
 def sample_types_of(decoded: DecodedProfile) -> tuple[SampleType, ...] | Rejection:
@@ -287,24 +285,17 @@ def dropped_of(counts: Sequence[int]) -> dict[str, int]:
     return {why: counts[counter] for why, counter in named.items() if counts[counter]}
 
 
-def with_head(
-    digests: Sequence[Sequence[int]],
-    sample_types: Sequence[SampleType],
-    period_type: SampleType,
-    period: int,
-    duration_ns: int,
-) -> list[list[int]]:
-    """Hash a profile's sample types, period and duration into the digests of its samples.
+def with_head(digests: Sequence[Sequence[int]], of_types: str, period: int, duration_ns: int) -> list[list[int]]:
+    """Hash a profile's types, period and duration into the digests of its samples.
 
-    Each digest consists of two 64-bit halves.
+    Each digest consists of two 64-bit halves. ``of_types`` comes from :func:`describe_types`.
     """
-    head = f"{_types_prefix(tuple(sample_types), period_type)}{period}, {duration_ns}))"
-    hi, lo = divmod(xxhash.xxh3_128_intdigest(head.encode()), 1 << 64)
+    hi, lo = divmod(xxhash.xxh3_128_intdigest(f"{of_types}{period}, {duration_ns}))".encode()), 1 << 64)
     return [[(a + hi) % (1 << 64), (b + lo) % (1 << 64)] for a, b in digests]
 
 
 @lru_cache(maxsize=256)
-def _types_prefix(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
+def describe_types(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
     """Return the description of the profile's types that :func:`with_head` includes in its hash.
 
     The text is formatted like a Python tuple. That format must not change, because the ids of stored profiles depend on

@@ -121,8 +121,8 @@ def _stack_nodes(selected: I64, samples: I64, refs: I64, rows: I64, max_depth: i
         most += min(samples[selected[position] + 1, 0] - samples[selected[position], 0], max_depth)
     parents = np.empty(most, np.uint32)
     node_locations = np.empty(most, np.uint32)
-    parents[0] = 0
-    node_locations[0] = 0
+    last_child = np.empty(most, np.uint32)  # stacks share long prefixes, so this is usually the next node
+    parents[0] = node_locations[0] = last_child[0] = 0
     leaves = np.empty(len(selected), np.int64)
     table = empty_table(_FIRST_NODES)
     count = 1
@@ -133,7 +133,10 @@ def _stack_nodes(selected: I64, samples: I64, refs: I64, rows: I64, max_depth: i
             counts[TRUNCATED_STACKS] += 1
         parent = np.int64(0)
         for index in range(last - 1, first - 1, -1):
-            location = rows[refs[index]]
+            location, guess = rows[refs[index]], np.int64(last_child[parent])
+            if guess != 0 and node_locations[guess] == location:
+                parent = guess
+                continue
             code = finish((np.uint64(parent) << _SHIFT32 | np.uint64(location)) ^ seed) >> _SHIFT32
             slot = seek_pair(table, parents, node_locations, parent, location, code)
             node = row_at(table, slot)
@@ -141,12 +144,14 @@ def _stack_nodes(selected: I64, samples: I64, refs: I64, rows: I64, max_depth: i
                 node = np.int64(count)
                 parents[node] = parent
                 node_locations[node] = location
+                last_child[node] = 0
                 table[slot] = entry(code, node)
                 count += 1
                 if 2 * count > len(table):
                     larger = empty_table(count)
                     rehash(table, larger)
                     table = larger
+            last_child[parent] = node
             parent = node
         leaves[position] = parent
     return leaves, parents[:count].copy(), node_locations[:count].copy()

@@ -7,14 +7,11 @@ deduplicated everywhere: in heads, WALs, blocks and query results.
 from __future__ import annotations
 
 import struct
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from hashlib import blake2b
-from operator import attrgetter
 
-import xxhash
-
-from ingest.profiles.labels.sample_labels import GROUP_ID_MASK, LabelSet
-from ingest.profiles.stacks.columns import U64, Labels
+from ingest.profiles.labels.sample_labels import BETWEEN_SETS, GROUP_ID_MASK, decode_label_sets
+from ingest.profiles.stacks.columns import Labels
 
 #: Bytes of a profile id.
 PROFILE_ID_BYTES = 16
@@ -22,7 +19,6 @@ PROFILE_ID_BYTES = 16
 # BLAKE2b personalisation. It separates these digests from other uses and versions the field layout below.
 _PERSON = b"profile-id-v1"
 _TAIL = struct.Struct("<qQQ")
-_FINGERPRINT = attrgetter("fingerprint")
 _LENGTH = struct.Struct("<I")
 
 
@@ -42,29 +38,23 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
     return digest.digest()
 
 
-def labelled_profile_id(series: blake2b, time_ns: int, label_sets: Sequence[LabelSet], digests: U64) -> bytes:
-    """Return the id of a profile with sample labels. ``digests`` (uint64[G, 2]) covers the samples of each group."""
-    # Like the digest of a group's samples, this is a sum of hashes, so the order of the groups does not matter.
-    samples = digests.view("V16").ravel().tolist()
-    total = sum(map(xxhash.xxh3_128_intdigest, samples, map(_FINGERPRINT, label_sets)))
-    return profile_id_in(series, time_ns, *divmod(total % 2**128, 2**64))
-
-
 class GroupIds(Collection[str]):
     """The ids under which queries see the groups of a profile. They are formatted lazily: few responses list them."""
 
     __slots__ = ("_label_sets", "_profile_id")
 
-    def __init__(self, profile_id: bytes, label_sets: Sequence[LabelSet]) -> None:
+    def __init__(self, profile_id: bytes, label_sets: bytes) -> None:
         self._profile_id, self._label_sets = profile_id, label_sets
 
     def __len__(self) -> int:
-        return len(self._label_sets)
+        return self._label_sets.count(BETWEEN_SETS) + 1
 
     def __iter__(self) -> Iterator[str]:
         prefix, _, last = id_text(self._profile_id).rpartition("-")
         bits = int(last, 16)
-        return (f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in self._label_sets)
+        return (
+            f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in decode_label_sets(self._label_sets)
+        )
 
     def __contains__(self, text: object) -> bool:
         return any(text == one for one in self)

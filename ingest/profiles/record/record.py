@@ -118,7 +118,7 @@ class PushRecord:
     received_ns: int
     symbols: Symbols
     groups: tuple[ProfileGroup, ...]
-    label_sets: tuple[LabelSet, ...] = ()
+    label_sets: bytes = b""
 
     def packed(self) -> PackedPush:
         """Return the record as a :class:`PackedPush`, the form that an ingester's in-memory head consumes."""
@@ -126,15 +126,14 @@ class PushRecord:
         kinds = tuple([(group.labels, group.sample_types, group.period_type) for group in profiles])
         ids = tuple([group.profile_id for group in profiles])
         times_ns = tuple([group.time_ns for group in profiles])
-        return PackedPush(
-            self.tenant, self.symbols, kinds, ids, times_ns, _sample_columns(self.groups), self.label_sets
-        )
+        label_sets = decode_label_sets(self.label_sets) if self.label_sets else ()
+        return PackedPush(self.tenant, self.symbols, kinds, ids, times_ns, _sample_columns(self.groups), label_sets)
 
 
 def encode_record(
-    tenant: str, received_ns: int, symbols: Symbols, groups: Sequence[ProfileGroup], label_sets: Sequence[LabelSet] = ()
+    tenant: str, received_ns: int, symbols: Symbols, groups: Sequence[ProfileGroup], label_sets: bytes = b""
 ) -> bytes:
-    """Encode a profile as a push record. With ``label_sets``, one per group, the groups may differ only in samples.
+    """Encode a profile as a push record. With encoded ``label_sets``, the groups may differ only in samples.
 
     The columns must follow the conventions of :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here
     (``ValueError``). Raises :class:`RecordError` if the profile exceeds the record size limits.
@@ -143,17 +142,16 @@ def encode_record(
     samples = _sample_columns(groups)
     texts = text_columns(tenant, kinds[:1] if label_sets else kinds)
     if label_sets:
-        texts = with_label_sets(texts, len(groups[0].labels), label_sets)
+        texts = _with_label_sets(texts, len(groups[0].labels), label_sets, len(groups))
         samples.group_counts[4::4] = 0
     content = RecordContent(symbols=symbols, **samples._asdict(), **texts._asdict())
     return _encode(PUSH_MAGIC, received_ns, content, len(groups), bool(label_sets))
 
 
-def with_label_sets(first: TextColumns, label_count: int, label_sets: Sequence[LabelSet]) -> TextColumns:
+def _with_label_sets(first: TextColumns, label_count: int, encoded: bytes, group_count: int) -> TextColumns:
     """Extend the string columns of a record's first group by the other groups' types, and by all label sets."""
-    encoded = BETWEEN_SETS.join(map(_ENCODED, label_sets))
     refs = bytearray(first.refs.tobytes())
-    refs += refs[8 * label_count :] * (len(label_sets) - 1)
+    refs += refs[8 * label_count :] * (group_count - 1)
     return TextColumns(
         np.frombuffer(bytearray(first.text_lengths.tobytes()) + len(encoded).to_bytes(4, "little"), np.uint32),
         np.frombuffer(refs, np.uint32),
@@ -174,7 +172,7 @@ def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
     return TextColumns(
         text_lengths=np.fromiter(map(len, encoded_texts), np.uint32),
         refs=np.fromiter(map(numbers.__getitem__, named), np.uint32),
-        text_bytes=np.frombuffer(b"".join(encoded_texts), np.uint8),
+        text_bytes=np.frombuffer(bytearray().join(encoded_texts), np.uint8),
     )
 
 
@@ -184,7 +182,7 @@ def decode_record(data: Buffer) -> PushRecord:
     texts = TextColumns(content.text_lengths, content.refs, content.text_bytes)
     tenant, kinds, label_sets = _kinds(data, content.group_counts, texts, counts)
     groups = _groups(content, kinds * len(label_sets) or kinds)
-    return PushRecord(tenant, received_ns, content.symbols, groups, label_sets)
+    return PushRecord(tenant, received_ns, content.symbols, groups, BETWEEN_SETS.join(map(_ENCODED, label_sets)))
 
 
 def decode_packed(data: Buffer) -> PackedPush:
@@ -367,7 +365,7 @@ def _kinds(
     if text.count(BETWEEN_SETS, end) + 1 != counts.groups or len(set(types)) != 1:
         raise RecordError("the label sets do not match the groups")
     try:
-        label_sets = decode_label_sets(text[end:].split(BETWEEN_SETS))
+        label_sets = decode_label_sets(text[end:])
     except ValueError as error:
         raise RecordError("a label set is not a list of names and values in UTF-8") from error
     first_refs = refs[: 8 * (labels[0] + types[0] + 1)]

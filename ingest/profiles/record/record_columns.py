@@ -16,6 +16,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
+from operator import mul
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -111,8 +112,18 @@ class Counts(NamedTuple):
     @property
     def body_bytes(self) -> int:
         """Size of the body before compression."""
-        widths_8, widths_4, widths_1 = self.widths
-        return 8 * sum(widths_8) + 4 * sum(widths_4) + sum(widths_1)
+        return _FIXED_BYTES + int(sum(map(mul, self, _COUNT_BYTES)))
+
+
+def _size_bytes(counts: Counts) -> int:
+    return sum(width * sum(lengths) for width, lengths in zip((8, 4, 1), counts.widths, strict=True))
+
+
+#: The size of a body is linear in its counts.
+_FIXED_BYTES = _size_bytes(Counts._make([0] * len(Counts._fields)))
+_COUNT_BYTES = [
+    _size_bytes(Counts._make(row)) - _FIXED_BYTES for row in np.eye(len(Counts._fields), dtype=int).tolist()
+]
 
 
 #: Binary layout of the counts in a record header.

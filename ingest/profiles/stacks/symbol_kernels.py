@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 from ingest.profiles.stacks.hash_kernels import entry, equal_bytes, hash_bytes, hash_pair, row_at, seek, seek_pair
 
@@ -34,6 +35,7 @@ def slot_limit(slots: U64) -> Any:
     return slots.shape[0] * 5 // 8
 
 
+@leaf
 @kernel
 def intern_strings(
     offsets: I64, data: U8, first: int, string_map: U32, seed: np.uint64, slots: U64, counts: I64,
@@ -73,6 +75,7 @@ def intern_strings(
     return done
 
 
+@leaf
 @kernel
 def intern_functions(
     names: U32, system_names: U32, filenames: U32, start_lines: I64, string_map: U32,
@@ -116,6 +119,7 @@ def intern_functions(
     return done
 
 
+@leaf
 @kernel
 def intern_mappings(
     starts: U64, limits: U64, file_offsets: U64, filenames: U32, build_ids: U32, flags: U32, string_map: U32,
@@ -164,6 +168,7 @@ def intern_mappings(
     return done
 
 
+@leaf
 @kernel
 def _same_lines(
     line_functions: U32, line_numbers: I64, function_map: U32, start: Any,
@@ -177,6 +182,7 @@ def _same_lines(
     return True
 
 
+@leaf
 @kernel
 def intern_locations(
     mappings: U32, addresses: U64, folded: U8, line_offsets: I64, line_functions: U32, line_numbers: I64,
@@ -234,6 +240,7 @@ def intern_locations(
     return done
 
 
+@leaf
 @kernel
 def intern_nodes(
     parents: U32, locations: U32, location_map: U32, first: int, node_map: U32, seed: np.uint64,
@@ -248,6 +255,12 @@ def intern_nodes(
     while done < node_map.shape[0]:
         parent = node_map[parents[done]]
         location = location_map[locations[done]]
+        # A stack's new nodes are added one after another, so a child often follows its parent. That needs no probe.
+        guess = np.int64(parent) + 1
+        if guess < count and known_parents[guess] == parent and known_locations[guess] == location:
+            node_map[done] = guess
+            done += 1
+            continue
         code = hash_pair(parent, location, seed)
         slot = seek_pair(slots, known_parents, known_locations, parent, location, code)
         found = row_at(slots, slot)

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles.fast_path import FastPathDecoder, FastPathProfile
+from ingest.profiles.label_set_kernels import MAX_NAMES
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import PreparedProfile, inflate_profile, prepare_message
+from ingest.profiles.prepare import NEVER_NS, PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.record import record_columns
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import SERIES, Profile, Sample
@@ -25,19 +26,31 @@ OF_SOURCE = (("service_git_ref", 'a "ref"'), ("service_repository", "https://exa
 OF_GO = (("pyroscope_spy", "gospy"),)
 
 
-def read(data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME) -> FastPathProfile | None:
-    return FastPathDecoder("alice", labels, limits).read(data, NOW_NS)
+def read(
+    data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME, sets_from_ns: int = NEVER_NS
+) -> FastPathProfile | None:
+    return FastPathDecoder("alice", labels, limits).read(data, NOW_NS, sets_from_ns)
 
 
 def assert_same_as_the_long_way(data: bytes, labels: Labels, limits: Limits = ANY_TIME) -> bool:
     """Compare the fields that a distributor uses on both paths; return whether the fast path accepted the profile."""
-    direct = read(data, labels, limits)
+    as_series, as_label_sets = (_is_same(data, labels, limits, sets_from_ns) for sets_from_ns in (NEVER_NS, 0))
+    return as_series and as_label_sets
+
+
+def _is_same(data: bytes, labels: Labels, limits: Limits, sets_from_ns: int) -> bool:
+    direct = read(data, labels, limits, sets_from_ns)
     if direct is None:
         return False
-    prepared = prepare_message(data, "alice", labels, limits, NOW_NS)
+    prepared = prepare_message(data, "alice", labels, limits, NOW_NS, sets_from_ns)
     assert isinstance(prepared, PreparedProfile)
     for name in ("raw_bytes", "time_ns", "language", "dropped", "suspects", "rejected_groups", "damaged_text"):
         assert getattr(direct, name) == getattr(prepared, name)
+    assert direct.label_sets == prepared.label_sets
+    if direct.label_sets:
+        assert direct.record("alice", NOW_NS, direct.groups) == prepared.record("alice", NOW_NS, prepared.groups)
+        assert {one.profile_id for one in prepared.groups} == {one.profile_id for one in direct.groups}
+        return True
     for name in ("labels", "sample_types", "period_type", "profile_id", "placement", "samples"):
         assert [getattr(one, name) for one in direct.groups] == [getattr(one, name) for one in prepared.groups]
     for some in (slice(None), slice(None, None, 2), slice(-1, None)):
@@ -88,6 +101,45 @@ def test_sample_labels_spans_and_traces_take_the_fast_path() -> None:
 
 def with_labels(*sets: tuple[str, str]) -> bytes:
     return Profile([Sample(FRAMES, (1,), (pair,)) for pair in sets]).encode()
+
+
+@pytest.mark.parametrize(
+    "sets",
+    [
+        [(("z", "1"), ("a", "2"), ("ab", "3")), (("ab", "3"), ("z", "2"))],
+        [(("a", "1"), ("a", "2")), (("b", "1"),)],
+        [(("a", "1"), ("b", "")), (("b", "1"),), ()],
+        [(("n" * 1100, "1"),), (("a", "1"),)],
+        [(("a", "v" * 2100),), (("a", "1"),)],
+        [(("service_name", "other"),), (("a", "1"),)],
+        [(("not.a-name", "1"),), (("__name__", "1"), ("a", "1"))],
+        [tuple((f"n{number}", "1") for number in range(40)), (("a", "1"),)],
+        [((f"n{number}", "1"),) for number in range(MAX_NAMES + 1)],
+    ],
+    ids=[
+        "unsorted",
+        "repeated",
+        "empty",
+        "long name",
+        "long value",
+        "sender's",
+        "invalid",
+        "many labels",
+        "many names",
+    ],
+)
+def test_unusual_sample_labels_are_stored_as_on_the_slow_path(sets, request) -> None:
+    data = Profile([Sample(FRAMES, (1 + at,), labels) for at, labels in enumerate(sets)]).encode()
+    is_fast = assert_same_as_the_long_way(data, SERIES)
+    assert is_fast or request.node.callspec.id not in ("unsorted", "empty")
+
+
+def test_the_id_of_a_labelled_profile_depends_on_its_labels_but_not_on_their_order() -> None:
+    def profile_id(*sets: tuple[str, str]) -> bytes:
+        return read(with_labels(*sets), sets_from_ns=0).groups[0].profile_id
+
+    assert profile_id(("a", "1"), ("a", "2")) == profile_id(("a", "2"), ("a", "1"))
+    assert profile_id(("a", "1"), ("a", "2")) != profile_id(("a", "1"), ("a", "3"))
 
 
 def test_a_record_that_no_ingester_would_read_is_not_made(monkeypatch: pytest.MonkeyPatch) -> None:
