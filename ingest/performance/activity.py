@@ -5,6 +5,7 @@ Rates are averages over that period, so that a service that has just started doe
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
@@ -13,9 +14,11 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
 
-from ingest.performance.reader import PageReader, including
+from ingest.performance.reader import PageReader, including, narrowed
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
+from ingest.releases.calls.steps import SHORT_PERIOD_MS
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer ranges are read in whole UTC hours, which roll-ups can serve.
@@ -118,6 +121,20 @@ def read_activity(reader: PageReader, sel: Selection, services: Collection[str])
         for name, finer in _read(reader, within, names, _FINE_MS).items():
             found[name] = found[name].refined(step, finer)
     return found
+
+
+def read_short_periods(
+    reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
+) -> dict[str, tuple[int, int]]:
+    """Return the exact period of each service that ran briefly, if its profiles have durations."""
+    short = {name: one.period for name, one in activities.items() if one.period[1] - one.period[0] < SHORT_PERIOD_MS}
+    if not short or sel.is_gauge:
+        return {}
+    starts, ends = zip(*short.values(), strict=True)
+    sel = narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(short)))))
+    sel = replace(sel, start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
+    found = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
+    return {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in found.items()}
 
 
 def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[ReleasePeriod]:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final
 
-from ingest.performance.activity import ServiceActivity, read_activity, step_of
+from ingest.performance.activity import ServiceActivity, read_activity, read_short_periods, step_of
 from ingest.performance.memory import read_memory
 from ingest.performance.reader import PageReader, including, release_of
 from ingest.profiles.calls import CALL_DURATION, CALLS, COUNT_NAMES, CPU_TIME, QUERIES, QUERY_DURATION, Handler
@@ -65,6 +65,7 @@ class ServiceSummary:
     current: CurrentRelease
     start_ms: int  #: the part of the range in which the service ran; the end is exclusive
     end_ms: int
+    run_ms: int  #: the time that the totals cover, by which rates are divided
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
     #: By release and handler. The handler is None for work outside calls, and if calls were not read by handler.
@@ -100,8 +101,7 @@ class ServiceSummary:
         return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
 
     def _per_ms(self, total: float) -> float | None:
-        length_ms = self.end_ms - self.start_ms
-        return total / length_ms if length_ms >= _LEAST_PERIOD_MS else None
+        return total / self.run_ms if self.run_ms >= _LEAST_PERIOD_MS else None
 
 
 def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
@@ -113,12 +113,15 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
         typed = replace(sel, profile_type=kind)
         activities = read_activity(reader, typed, names)
         current = _read_current(reader, typed, activities)
+        exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
             if name in found and found[name].activity.total >= activity.total:
                 continue  # two profilers cover the service
             start_ms, end_ms = activity.period
             is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
             is_idle = is_quiet and name in memory()
+            end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
+            first_ms, last_ms = exact.get(name, (start_ms, end_ms))
             found[name] = ServiceSummary(
                 name,
                 types[name],
@@ -126,7 +129,8 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
                 activity,
                 current[name],
                 start_ms,
-                end_ms=sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1),
+                end_ms,
+                run_ms=(end_ms if is_idle else last_ms) - first_ms,
                 has_stopped=is_quiet and not is_idle,
                 memory=memory().get(name) if with_memory else None,
             )

@@ -30,6 +30,7 @@ from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.memory_comparison import with_memory_change
 from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
+from ingest.querier.periods import merge_periods, periods_request
 from ingest.querier.points import (
     gauge_averages,
     heatmap_floors,
@@ -328,6 +329,14 @@ class Querier:
         request = over_time(whole, ReadOp.POINTS, (start_ms + step_ms - 1, end_ms), step_ms, tuple(group_by))
         found = self._rows(sel, msgspec.structs.replace(request, totals=True, by_leaf=by_leaf))
         return QueryResult(merge_totals(found.replies, by_leaf), found.sources, found.rows)
+
+    def periods(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[dict[Labels, tuple[int, int]]]:
+        """Return when each label group's first profile begins and its last one ends, which may be after the range.
+
+        The type must not be a gauge. Groups whose profiles have no durations are omitted.
+        """
+        found = self._rows(sel, periods_request(sel, self._bounds(sel, required=True), group_by))
+        return QueryResult(merge_periods(_integrals(found)), found.sources, found.rows)
 
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
         """Return the average of a gauge for each label group.

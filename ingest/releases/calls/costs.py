@@ -23,7 +23,7 @@ from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
 from ingest.releases.calls.counts import CallCounts, CallSeries, CallSource, CountedCalls
 from ingest.releases.calls.denominator import Denominator, denominator_of
 from ingest.releases.calls.notes import coverage_notes, source_notes, total_of, uncovered_steps
-from ingest.releases.calls.steps import PROFILE_MS, step_length_ms, with_profiles
+from ingest.releases.calls.steps import PROFILE_MS, SHORT_PERIOD_MS, step_length_ms, with_profiles
 from ingest.releases.detection import Release, Releases
 from ingest.releases.notification import SMALLEST_CHANGE
 from ingest.releases.queries import QueryLog
@@ -61,7 +61,7 @@ class CallCosts:
         assert sel.profile_type is not None
         log = QueryLog()
         counted = self._counted(sel, (release_label,) if release_label else (), COMPARED_TYPES, log)
-        table = call_table(counted, sel.profile_type)
+        table = call_table(counted, sel.profile_type, self._period(sel, counted, log))
         if release_label and counted.series:
             sel = replace(sel, start_ms=counted.start_ms, end_ms=counted.end_ms)
             of_process = tuple(one for one in sel.matchers if one.name in (*counted.process_labels, release_label))
@@ -86,9 +86,16 @@ class CallCosts:
         start_ms, end_ms = self._querier.bounds(sel)
         sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
         if sel.profile_type is not None and sel.profile_type.is_cpu_time:
-            of_service = replace(sel, matchers=tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME))
-            sel = replace(log.value(with_profiles(self._querier, of_service)), matchers=sel.matchers)
+            sel = replace(log.value(with_profiles(self._querier, _of_service(sel))), matchers=sel.matchers)
         return log.value(self._counts.of(sel, step_length_ms(sel, _STEPS, PROFILE_MS), by, also))
+
+    def _period(self, sel: Selection, counted: CountedCalls, log: QueryLog) -> tuple[int, int]:
+        """Return the start and the exclusive end of the time in which the counted calls were made."""
+        estimate = counted.start_ms, counted.end_ms + 1
+        if counted.source is not CallSource.PROFILE or estimate[1] - estimate[0] >= SHORT_PERIOD_MS:
+            return estimate
+        read = replace(_of_service(sel), start_ms=counted.start_ms, end_ms=counted.end_ms)
+        return log.value(self._querier.periods(read, ())).get((), estimate)
 
     def _with_release(
         self, table: CallTable, sel: Selection, counted: CountedCalls, label: str, release: Release, log: QueryLog
@@ -111,14 +118,18 @@ class CallCosts:
         return replace(table, rows=rows, release=release, notes=(*table.notes, *notes))
 
 
-def call_table(counted: CountedCalls, cpu: ProfileType) -> CallTable:
-    """Build the cost-per-call table by summing the series of each handler (route or task)."""
+def _of_service(sel: Selection) -> Selection:
+    return replace(sel, matchers=tuple(one for one in sel.matchers if one.name == LABEL_SERVICE_NAME))
+
+
+def call_table(counted: CountedCalls, cpu: ProfileType, period: tuple[int, int]) -> CallTable:
+    """Build the cost-per-call table by summing the series of each handler. Rates are averages over ``period``."""
     table = CallTable(counted.source, counted.start_ms, counted.end_ms)
     if counted.source is CallSource.NONE:
         return replace(table, notes=(counted.problem,))
     counted = _with_zero_queries(counted)
     by_handler = _by_handler(counted.series)
-    lengths_ms = np.diff(counted.edges_ms)
+    lengths_ms = np.diff([period[0], *counted.edges_ms[1:-1].clip(*period), period[1]])
     is_whole = ~uncovered_steps(counted.series, cpu, counted.steps)
     rows = []
     for handler, series in by_handler.items():

@@ -22,6 +22,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 LONG_RANGE_MS: Final = 12 * MS_PER_HOUR
 #: The usual interval between the profiles of a process.
 PROFILE_MS: Final = 15 * MS_PER_SECOND
+#: An estimated period can be off by an upload interval. Below this length, rates use the profiles' own durations.
+SHORT_PERIOD_MS: Final = 15 * MS_PER_MINUTE
 #: Steps of the timeline that finds the first and last profile.
 _SEARCH_STEPS: Final = 1000
 

@@ -1,0 +1,58 @@
+"""The rates of a short run are those of the program's own count and clock, wherever they are shown."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from ingest.performance.reader import PageReader
+from ingest.performance.services import read_services, with_calls
+from ingest.releases.calls.costs import CallCosts
+from ingest.releases.detection import Releases
+from tests.support.comparing.traffic import Traffic
+from tests.support.profiles.pprof_model import Profile, Sample
+
+CALLS_PER_SECOND, CORES = 2, 0.04
+ROUTE = (("route", "/cart"),)
+
+
+def uploading(*lengths_s: float) -> Traffic:
+    """Return a process under constant load whose successive profiles have these lengths."""
+    traffic = Traffic()
+    time_ns = (traffic.start_ms + 1_700) * 10**6
+    for length_s in lengths_s:
+        for name, kind, per_second in (
+            ("process_cpu", ("cpu", "nanoseconds"), CORES * 1e9),
+            ("calls", ("calls", "count"), CALLS_PER_SECOND),
+        ):
+            sample = Sample((("cart", "views.py", 1),), (round(per_second * length_s),), ROUTE)
+            period_type = ("", "") if name == "calls" else kind
+            profile = Profile([sample], (kind,), period_type, 0, time_ns, round(length_s * 1e9))
+            traffic.profiles.append(((("__name__", name), ("service_name", "shop")), profile.encode()))
+        time_ns += round(length_s * 1e9)
+    return traffic
+
+
+@pytest.mark.parametrize(
+    ("lengths_s", "during"),
+    [
+        ((0.5, 10, 10, 2.5), (-1800, 1800)),
+        ((10, 10, 10, 1), (-40_000, 3600)),
+        ((45,), (-1800, 1800)),
+        ((10,) * 12, (19, 73)),
+    ],
+    ids=["short first and last upload", "long range", "one profile", "range within the run"],
+)
+def test_pages_and_the_table_of_calls_show_the_true_rates(
+    lengths_s: tuple[float, ...], during: tuple[int, int]
+) -> None:
+    traffic = uploading(*lengths_s)
+    (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', during)
+    reader, untyped = PageReader(querier, ""), replace(sel, profile_type=None)
+
+    [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
+    [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
+
+    assert (service.calls_per_second, service.cores) == pytest.approx((CALLS_PER_SECOND, CORES))
+    assert row.per_second == pytest.approx(CALLS_PER_SECOND)
