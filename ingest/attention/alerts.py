@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlencode
@@ -9,12 +10,26 @@ from urllib.parse import urlencode
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
 from ingest.rules.alerts import Alert, AlertState
+from ingest.rules.groups import Rule
 from ingest.rules.payloads import MEASURE_LABEL, explore_path
 
 #: Maximum number of alerts whose labels a finding lists.
 _MAX_LISTED: Final = 6
 #: Larger than the number of alerts that a rule can have, so that findings are ranked by severity before alert count.
 _LEVEL_FACTOR: Final = 10_000.0
+#: What the rules of the alert form measure, and in which unit.
+_MEASURES: Final = {
+    "duration": ("duration", "seconds"),
+    "failures": ("failed calls", "share"),
+    "cpu": ("CPU", "cores"),
+    "memory": ("memory in use", "bytes"),
+}
+#: The ways in which an annotation can format the value of its rule, by the unit that they imply.
+_FORMATS: Final = {
+    "share": re.compile(r"\$value\s*\|\s*humanizePercentage\s*-?}}|humanizePercentage\s+\$value\s*-?}}"),
+    "seconds": re.compile(r"\$value\s*\|\s*humanizeDuration\s*-?}}|humanizeDuration\s+\$value\s*-?}}"),
+    "bytes": re.compile(r"(\$value\s*\|\s*humanize(1024)?|humanize(1024)?\s+\$value)\s*-?}} ?B\b"),
+}
 
 
 def of_alerts(
@@ -52,6 +67,13 @@ def of_alerts(
 def alert_subject(alert: Alert) -> str:
     """Return a key that identifies an alert by its labels."""
     return "\0".join(text for pair in alert.labels for text in pair)
+
+
+def charted_quantity(rule: Rule) -> tuple[str, str]:
+    """Return the name and the unit of a rule's value. PromQL has no units, so only the rule can state one."""
+    texts = " ".join(text for _, text in rule.annotations)
+    unit = next((unit for unit, pattern in _FORMATS.items() if pattern.search(texts)), "")
+    return _MEASURES.get(dict(rule.labels).get(MEASURE_LABEL, ""), ("value of its rule", unit))
 
 
 def _text(name: str, alerts: Sequence[Alert]) -> str:

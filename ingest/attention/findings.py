@@ -42,7 +42,7 @@ class Sparkline(msgspec.Struct, frozen=True, omit_defaults=True):
 
     label: str  #: the quantity and the time range
     values: Values
-    unit: str = ""  #: a pprof unit, or ``share``
+    unit: str = ""  #: a pprof unit, ``share``, ``seconds`` or ``cores``
     usual: Values = ()  #: a comparison line with the same number of values
 
 

@@ -18,9 +18,9 @@ from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_MINUTE
+from ingest.time_units import MS_PER_MINUTE, NS_PER_SECOND
 from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime
+from ingest.ui.figures import as_datetime, shown_cores, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import fleet_page
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
@@ -135,8 +135,21 @@ def _age(age_ms: int) -> str:
 def _drawn(chart: Sparkline) -> dict[str, Any]:
     most = max((one for one in (*chart.values, *chart.usual) if one is not None), default=0.0)
     lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
-    top = f"{most:.0%}" if chart.unit == "share" else quantity(round(most), chart.unit) if chart.unit else f"{most:.3g}"
-    return {"label": chart.label, "top": top, "size": sparklines.VIEW_BOX, **lines}
+    return {"label": chart.label, "top": _amount(most, chart.unit), "size": sparklines.VIEW_BOX, **lines}
+
+
+def _amount(value: float, unit: str) -> str:
+    match unit:
+        case "share":
+            return shown_share(value)
+        case "seconds":
+            return shown_duration(value * NS_PER_SECOND)
+        case "cores":
+            return f"{shown_cores(value)} cores"
+        case "":
+            return shown_number(value)
+        case _:
+            return quantity(round(value), unit)
 
 
 def _now_ms() -> int:

@@ -14,7 +14,7 @@ from django.conf import settings
 
 from ingest.adapters.alerting import attention_records
 from ingest.adapters.read_path.priority import in_background
-from ingest.attention.alerts import alert_subject, of_alerts
+from ingest.attention.alerts import alert_subject, charted_quantity, of_alerts
 from ingest.attention.current import of_inbox, of_server
 from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
 from ingest.attention.releases import WaitingRelease, waiting_releases
@@ -112,13 +112,14 @@ def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
     single = []
     for group in group_alerts(groups_of((tenant,))):
         firing = [one.alert for one in group.alerts if one.alert.state is AlertState.FIRING]
-        single += [(group.rule.expr, firing[0])] if len(firing) == 1 else []
-    for expr, alert in single[:_MOST_DRAWN]:
-        if (vector := _series(tenant, expr)) is None:
+        single += [(group.rule, firing[0])] if len(firing) == 1 else []
+    for rule, alert in single[:_MOST_DRAWN]:
+        if (vector := _series(tenant, rule.expr)) is None:
             continue
+        name, unit = charted_quantity(rule)
         for row, labels in enumerate(vector.labels):
             if {pair for pair in labels if pair[0] != METRIC_NAME_LABEL} <= set(alert.labels):
-                yield alert_subject(alert), Sparkline(f"value of its rule, {_CHART_TEXT}", _values(vector, row))
+                yield alert_subject(alert), Sparkline(f"{name}, {_CHART_TEXT}", _values(vector, row), unit)
 
 
 def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:

@@ -66,6 +66,16 @@ def test_a_finding_is_a_link_with_a_chart_and_its_text_is_escaped(client: Client
     assert 'd="M60.0 23.5L120.0 1.0"' in found
 
 
+@pytest.mark.parametrize(
+    ("unit", "shown"), [("share", "0.4 %"), ("seconds", "4 ms"), ("cores", "0.004 cores"), ("", "0.004")]
+)
+def test_a_chart_states_its_maximum_in_its_unit(client: Client, inbox: FixedInbox, unit: str, shown: str) -> None:
+    chart = Sparkline("value", (0.001, 0.004), unit)
+    found = Finding(kind=FindingKind.LOAD, subject="shop", text="shop is busy", path="/", chart=chart)
+    attention_records.write_state("anonymous", AttentionState(judged_ms=1, hourly=(found,)))
+    assert f"value, up to {shown}<" in page(client)
+
+
 def test_a_dismissed_finding_returns_when_clearly_worse_or_on_request(client: Client, inbox: FixedInbox) -> None:
     one = judged()
     assert client.post("/aside", {"finding": one.id, "whom": "all"}).status_code == 302

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from ingest.attention.alerts import of_alerts
+from ingest.attention.alerts import charted_quantity, of_alerts
 from ingest.attention.findings import Dismissal, Finding, worst_first
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, group_alerts
 from ingest.rules.alerts import Alert, AlertState
@@ -112,3 +112,20 @@ def test_silences_match_as_in_alertmanager(silences: list[Silence], silenced: li
 def test_only_web_urls_are_runbook_links(url: str, is_link: bool) -> None:
     for name in ("runbook_url", "runbook"):
         assert ActiveAlert(Alert((), ((name, url),), 1.0, 1), None).runbook_url == (url if is_link else "")
+
+
+@pytest.mark.parametrize(
+    ("measure", "summary", "unit"),
+    [
+        ("cpu", '{{ printf "%.2f" $value }} cores', "cores"),
+        ("duration", "", "seconds"),
+        ("", "takes {{ $value | humanizePercentage }} of the CPU time", "share"),
+        ("", "lasts {{ humanizeDuration $value }}", "seconds"),
+        ("", "uses {{ $value | humanize1024 }}B", "bytes"),
+        ("", "has {{ $value | humanize1024 }} open files", ""),
+        ("", "{{ $labels.ratio | humanizePercentage }} at {{ $value }}", ""),
+    ],
+)
+def test_the_chart_of_a_rule_has_the_unit_that_the_rule_states(measure: str, summary: str, unit: str) -> None:
+    rule = Rule("Slow", "up", True, labels=(("phlare_measure", measure),), annotations=(("summary", summary),))
+    assert charted_quantity(rule)[1] == unit
