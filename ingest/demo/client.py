@@ -66,7 +66,7 @@ class PushClient:
 
     def push(self, push: Push) -> DemoPushResult:
         """Push one profile, with retries. Retrying is safe because the server deduplicates profiles."""
-        body = push.recording.restamped(push.time_ns)
+        body = push.body
         path = f"{self._address.path}/api/v1/profiles?{urlencode(push.labels)}"
         result = DemoPushResult(stored=False)
         for attempt in range(1, MAX_ATTEMPTS + 1):

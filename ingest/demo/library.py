@@ -8,11 +8,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from ingest.api.proto import profile_pb2
 
 RECORDINGS_DIR = Path(__file__).parent / "recordings"
+
+
+class Leak(NamedTuple):
+    """Simulated memory that a function holds in addition to what was recorded."""
+
+    function: str
+    size_bytes: int
 
 
 @dataclass(frozen=True)
@@ -45,11 +52,13 @@ class DemoRecording:
         """Return the gzipped contents of the file."""
         return (self.directory / self.file).read_bytes()
 
-    def restamped(self, time_ns: int) -> bytes:
-        """Return the uncompressed profile with its timestamp set to ``time_ns``."""
+    def restamped(self, time_ns: int, leak: Leak | None = None) -> bytes:
+        """Return the uncompressed profile with its timestamp set to ``time_ns``, and with a heap's ``leak`` added."""
         copy = profile_pb2.Profile()
         copy.CopyFrom(self._message)
         copy.time_nanos = time_ns
+        if leak is not None:
+            _add_leak(copy, leak)
         return copy.SerializeToString()
 
     @cached_property
@@ -63,6 +72,16 @@ def load_recordings(directory: Path = RECORDINGS_DIR) -> tuple[DemoRecording, ..
     return tuple(
         DemoRecording(**{name: _frozen(value) for name, value in one.items()}, directory=directory) for one in described
     )
+
+
+def _add_leak(heap: profile_pb2.Profile, leak: Leak) -> None:
+    """Scale the samples that end in the leaking function. The last sample type must be the bytes in use."""
+    functions = {one.id for one in heap.function if heap.string_table[one.name] == leak.function}
+    locations = {one.id for one in heap.location if one.line[0].function_id in functions}
+    samples = [one for one in heap.sample if one.location_id[0] in locations]
+    factor = 1 + leak.size_bytes / sum(one.value[-1] for one in samples)
+    for one in samples:
+        one.value[:] = [round(factor * value) for value in one.value]
 
 
 def _frozen(value: Any) -> Any:

@@ -1,7 +1,8 @@
 """The demo's push schedule: a small shop with five services in two regions, and a load that rises and falls.
 
-Two services get a worse release at the same time. The schedule is a pure function of time and of that release time, so
-a second run pushes identical profiles, which the server deduplicates, and ``--follow`` continues the same curves.
+Two services get a worse release at the same time, and one leaks memory. The schedule is a pure function of time and of
+that release time, so a second run pushes identical profiles, which the server deduplicates, and ``--follow`` continues
+the same curves.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from dataclasses import dataclass
 
 import xxhash
 
-from ingest.demo.library import DemoRecording
+from ingest.demo.library import DemoRecording, Leak
 from ingest.time_units import NS_PER_SECOND
 
 #: The length of one simulated day.
@@ -25,6 +26,11 @@ RELEASE_STEP_SECONDS = 60
 NEW_RELEASES = '{namespace="shop", service_name=~"checkout|tracking", version=~"1.5.0|2.4.0"}'
 #: The amplitude of the random variation in load.
 JITTER = 0.15
+#: The leak begins this long before the new releases, so that it lasts long enough for the server to report it.
+LEAK_LEAD_SECONDS = 25 * 60
+LEAK_BYTES_PER_SECOND = 200_000
+#: The leaking process runs out of memory and restarts after this time.
+LEAK_RESTART_SECONDS = 4 * 3600
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +41,7 @@ class Stream:
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
     swing: float = 0.5  #: how far the load rises above and falls below its mean
+    leaking: str = ""  #: the function whose memory grows, in a stream of heap profiles
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -50,7 +57,8 @@ STREAMS = (
     Stream(("go_heap",), US, 0.3),
     Stream(("node_wall",), EU),
     Stream(("node_wall",), US, 0.3),
-    Stream(("node_heap",), EU),
+    # The function has no samples of its own in the recording with the lowest load.
+    Stream(("node_heap",), EU, swing=0.05, leaking="handleHome"),
     Stream(("java_cpu",), EU, 0.5),
     Stream(("fastapi_2.3.0", "fastapi_2.4.0"), EU),
     Stream(("fastapi_2.3.0", "fastapi_2.4.0"), US, 0.3),
@@ -64,6 +72,12 @@ class Push:
     recording: DemoRecording
     labels: tuple[tuple[str, str], ...]  #: sorted, including ``__name__`` and ``service_name``
     time_ns: int
+    leak: Leak | None = None
+
+    @property
+    def body(self) -> bytes:
+        """The uncompressed profile."""
+        return self.recording.restamped(self.time_ns, self.leak)
 
 
 def release_time(start_ns: int, end_ns: int) -> int:
@@ -96,7 +110,7 @@ def schedule(
             if start_ns <= time_ns < end_ns:
                 choice = by_load[stream.kinds[-1 if time_ns > release_ns else 0]]
                 chosen = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
-                yield from (_push(one, stream, time_ns) for one in (chosen, *companions[chosen.name]))
+                yield from (_push(one, stream, time_ns, release_ns) for one in (chosen, *companions[chosen.name]))
 
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:
@@ -106,9 +120,11 @@ def load_at(stream: Stream, number: int, time_ns: int) -> float:
     return min(max(0.5 - stream.swing * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
-def _push(recording: DemoRecording, stream: Stream, time_ns: int) -> Push:
+def _push(recording: DemoRecording, stream: Stream, time_ns: int, release_ns: int) -> Push:
     labels = {**recording.labels, "service_name": recording.service, **dict(stream.labels)}
-    return Push(recording, tuple(sorted(labels.items())), time_ns)
+    leaked_seconds = max(0, (time_ns - release_ns) // NS_PER_SECOND + LEAK_LEAD_SECONDS) % LEAK_RESTART_SECONDS
+    leak = Leak(stream.leaking, leaked_seconds * LEAK_BYTES_PER_SECOND) if stream.leaking else None
+    return Push(recording, tuple(sorted(labels.items())), time_ns, leak)
 
 
 def _by_load(recordings: Iterable[DemoRecording]) -> dict[str, list[DemoRecording]]:

@@ -18,6 +18,6 @@ def demo_hour(end_ms: int, streams: Sequence[Stream]) -> MemorySources:
     head = Head("head", TENANT, "a", 0)
     start_ns, end_ns = (end_ms - HOUR_MS) * 10**6, end_ms * 10**6
     for push in schedule(load_recordings(), start_ns, end_ns, 60, release_time(start_ns, end_ns), streams):
-        prepared = prepare_profile(push.recording.restamped(push.time_ns), TENANT, push.labels, Limits(), push.time_ns)
+        prepared = prepare_profile(push.body, TENANT, push.labels, Limits(), push.time_ns)
         head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
     return MemorySources({"a": head})

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from ingest.attention.memory import MemoryCheck
 from ingest.attention.releases import judge_releases
 from ingest.attention.stalls import StallCheck
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
@@ -47,3 +49,20 @@ def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> N
 
     [stall] = StallCheck(querier, TENANT, "version", [CPU_TIME], now_ms).findings()
     assert "fetch_carrier_label (app.py:119) in GET /label causes 100 %" in stall.text
+
+
+@pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 3))
+def test_the_leak_of_the_storefront_is_named(minute: int) -> None:
+    now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
+    querier = demo_hour(now_ms, [one for one in STREAMS if one.leaking]).querier()
+    [heap] = (
+        one for one in querier.profile_types((TENANT,), now_ms - HOUR_MS, now_ms).value if one.sample_unit == "bytes"
+    )
+
+    finding = MemoryCheck(querier, TENANT, [], now_ms, "storefront").finding(heap)
+
+    assert finding is not None
+    assert re.fullmatch(
+        r"Memory of storefront only grows: from .* MiB to \d{3} MiB in \d\d minutes\. handleHome allocates most .*",
+        finding.text,
+    )
