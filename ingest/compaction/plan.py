@@ -19,6 +19,10 @@ causes a small job rather than a rewrite of the whole day. A profile is rewritte
 size of the late block) times. Planning terminates because each job consumes fresh blocks and produces no fresh blocks
 for its own level.
 
+A busy hour would be rewritten too often by that rule. Its jobs leave *slices* instead: a few minutes of all services
+each. A query for one service pays for every slice, so a few slices at a time are merged once more. The output is too
+large for one block and is split by service, so each service is then in one block instead of several.
+
 No job is planned for a window while one of the window's blocks is in another job. A job also waits if its level-1
 blocks overlap in time with another job's level-1 blocks. These blocks may be replicas, and the second job needs the
 output of the first job to drop the duplicates.
@@ -34,6 +38,7 @@ profiles.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -46,9 +51,10 @@ WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
 MANY = 20
 #: So is an hour with a third as many, if they fill a large block. Every query of a fleet reads each of them.
 SEVERAL = MANY // 3
-#: An hourly block of this size joins no further job of its hour. A busy hour is split into several such blocks anyway,
-#: and each job would rewrite all of them.
+#: An hourly block of this size is a *slice*, unless its job wrote at least half of ``SLICES_BYTES``.
 LARGE_BYTES = 24 << 20
+#: Slices join a job once they and the job's other sources have this size.
+SLICES_BYTES = 160 << 20
 #: How long hourly blocks are left alone after their day ends, because most queries cover the last few days.
 HOURS_STAY_NS = 2 * NS_PER_DAY
 #: Maximum input for a daily block. This bounds the wasted reads of a query for a single hour.
@@ -80,6 +86,7 @@ class CompactionCandidate:
     min_time_ns: int
     max_time_ns: int
     size_bytes: int
+    committed_ms: int = 0  #: the same for all outputs of one job
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +128,7 @@ def plan_jobs(
     # Reserve the blocks of days that could not be planned, either because a neighbouring day's job uses one of the
     # blocks or because the plan is full.
     taken.update(block.ulid for sources in days.values() for block in sources)
+    newest_ns = max((block.min_time_ns for block in known), default=0)
     for level, length_ns in WINDOW_NS.items():
         windows = _by_window(known, length_ns)
         for start_ns in sorted(windows, reverse=True):  # recent windows are queried most
@@ -128,7 +136,8 @@ def plan_jobs(
             if len(planned) < bounds.jobs and taken.isdisjoint(_at_work(inside, level)):
                 is_over = now_ns - (start_ns + length_ns) >= bounds.settle_ns + (HOURS_STAY_NS if level == 3 else 0)
                 most_bytes = min(bounds.job_bytes, HOURS_BYTES) if level == 3 else bounds.job_bytes
-                sources = _sources(inside, level, is_over, most_bytes)
+                is_passed = start_ns + length_ns <= newest_ns
+                sources = _sources(inside, level, is_over, is_passed, most_bytes)
                 if sources and not _may_share_rows(sources, every, taken):
                     ulids = tuple(sorted(block.ulid for block in sources))
                     taken.update(ulids)
@@ -220,13 +229,17 @@ def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
 
 
 def _sources(
-    inside: Sequence[CompactionCandidate], level: int, is_over: bool, job_bytes: int
+    inside: Sequence[CompactionCandidate], level: int, is_over: bool, is_passed: bool, job_bytes: int
 ) -> list[CompactionCandidate]:
-    """Return the blocks of a window to compact now, or an empty list if no job is due."""
+    """Return the blocks of a window to compact now, or an empty list if no job is due.
+
+    A window ``is_passed`` if a block starts after it, so that few more blocks are expected.
+    """
     fresh = [block for block in inside if block.level == level - 1]
     # A day is complete only once all its hours have been compacted.
     is_complete = is_over and not any(block.level < level - 1 for block in inside)
     is_crowded = len(fresh) >= MANY or (len(fresh) >= SEVERAL and _size(fresh) >= 2 * LARGE_BYTES)
+    is_crowded |= is_passed and _size(fresh) >= LARGE_BYTES // 2
     if not fresh or not (is_complete or (level == 2 and is_crowded)):
         return []
     chosen: list[CompactionCandidate] = []
@@ -239,10 +252,26 @@ def _sources(
         size_bytes += block.size_bytes
     if not chosen:
         return []
-    done = [block for block in inside if block.level == level and (level > 2 or block.size_bytes < LARGE_BYTES)]
-    chosen += _joining(done, size_bytes, job_bytes)
+    done = [block for block in inside if block.level == level]
+    if level == 2:
+        done, slices = _by_size(done)
+        chosen += _joining(done, size_bytes, job_bytes)
+        if SLICES_BYTES <= _size(chosen + slices) <= job_bytes and len(chosen + slices) <= MAX_SOURCES:
+            chosen += slices
+    else:
+        chosen += _joining(done, size_bytes, job_bytes)
     is_worth_it = len(chosen) > 1 or chosen[0].level == 1
     return chosen if is_worth_it else []
+
+
+def _by_size(hourly: Sequence[CompactionCandidate]) -> tuple[list[CompactionCandidate], list[CompactionCandidate]]:
+    """Return the small blocks of an hour, and the blocks of its slices. The outputs of larger jobs are omitted."""
+    job_bytes: Counter[int] = Counter()
+    for block in hourly:
+        job_bytes[block.committed_ms] += block.size_bytes
+    unmerged = [block for block in hourly if job_bytes[block.committed_ms] < SLICES_BYTES // 2]
+    small = [block for block in unmerged if block.size_bytes < LARGE_BYTES]
+    return small, [block for block in unmerged if block.size_bytes >= LARGE_BYTES]
 
 
 def _joining(done: Iterable[CompactionCandidate], size_bytes: int, job_bytes: int) -> list[CompactionCandidate]:

@@ -40,7 +40,7 @@ _QUARANTINE_MS = 86_400_000
 #: Maximum number of blocks per tenant that the planner considers, newest first.
 _MAX_BLOCKS = 5_000
 _LAST_LEVEL = 3
-_CANDIDATE = ("ulid", "level", "min_time_ns", "max_time_ns", "size_bytes")
+_CANDIDATE = ("ulid", "level", "min_time_ns", "max_time_ns", "size_bytes", "state_since_ms")
 
 
 class OrmCompaction:

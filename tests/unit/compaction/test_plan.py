@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import pytest
 from hypothesis import given
@@ -200,6 +200,24 @@ def test_a_busy_hour_is_compacted_early_without_rewriting_its_large_blocks() -> 
     bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
     assert planned(fresh[1:] + done, 9.7, bounds=bounds) == []
     assert planned(fresh + done, 9.7, bounds=bounds) == ["2: 0 1 2 3 4 5 small"]
+
+
+def test_the_last_blocks_of_a_busy_hour_are_compacted_once_the_next_hour_has_blocks() -> None:
+    last = [block("a", 1, 9.98, 9.99, LARGE_BYTES // 4), block("b", 1, 9.99, 10.01, LARGE_BYTES // 4)]
+    bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
+    assert planned(last, 10.1, bounds=bounds) == []
+    assert planned([*last, block("next", 1, 10.01, 10.02)], 10.1, bounds=bounds) == ["2: a b"]
+
+
+def test_slices_of_a_busy_hour_are_merged_once() -> None:
+    fresh = [block(str(number), 1, 9.5, 9.6, 8 * MIB) for number in range(SEVERAL)]
+    slices = [replace(block(f"s{job}", 2, 9, 9.5, 46 * MIB), committed_ms=job) for job in range(3)]
+    merged = [replace(block(f"m{size}", 2, 9, 9.2, size * MIB), committed_ms=9) for size in (1, 50, 60)]
+    bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
+    assert planned(fresh + merged + slices[:2], 9.7, bounds=bounds) == ["2: 0 1 2 3 4 5"]
+    assert planned(fresh + merged + slices, 9.7, bounds=bounds) == ["2: 0 1 2 3 4 5 s0 s1 s2"]
+    assert planned(fresh + slices, 9.7, bounds=replace(bounds, job_bytes=170 * MIB)) == ["2: 0 1 2 3 4 5"]
+    assert planned(merged + slices, 9.7, bounds=bounds) == []
 
 
 def test_large_gauge_roll_ups_are_rebuilt_only_after_their_hour_has_settled() -> None:
