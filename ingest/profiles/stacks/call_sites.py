@@ -10,10 +10,17 @@ import numpy as np
 
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
+#: The top-level folders of Go's standard library. Its paths start with one in a build with ``-trimpath``.
+GO_PACKAGES: Final = (
+    "archive|bufio|builtin|bytes|cmp|compress|container|context|crypto|database|debug|embed|encoding|errors|expvar|flag|"
+    "fmt|go|hash|html|image|index|internal|io|iter|log|maps|math|mime|net|os|path|plugin|reflect|regexp|runtime|slices|"
+    "sort|strconv|strings|structs|sync|syscall|testing|text|time|unicode|unique|unsafe|weak"
+)
 #: Files of standard libraries, of installed packages and of the profiler, in Python, Node.js, Go, Ruby and Rust.
 _LIBRARY_FILE: Final = re.compile(
     r"^<|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
     r"|node_modules|pkg/mod|(?:local|lib)/go(?:-[\d.]+)?/src|rustc|\.cargo)/|(?:^|/)(?:gems|vendor)/.*\.(?:go|rb|php)$"
+    rf"|(?:^(?:{GO_PACKAGES})/|@v\d).*\.(?:go|s)$"
 )
 #: Scripts that only start a program: the console scripts of servers and tools, and Django's ``manage.py``.
 _LAUNCHER_FILE: Final = re.compile(r"(?:^|/)(?:(?:bin|Scripts)/[^/.]+(?:\.exe/__main__\.py)?|manage\.py)$")

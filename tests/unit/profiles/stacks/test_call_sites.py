@@ -37,5 +37,11 @@ def test_launchers_and_middleware_that_passes_a_request_on_are_not_call_sites() 
     assert found == {SOCKET: 3, middleware: 4}
 
 
+def test_go_libraries_are_recognised_in_a_build_with_trimmed_paths() -> None:
+    own = CallSite("main.list", "example.org/catalog/internal/list.go", 12)
+    files = "runtime/memclr_amd64.s", "encoding/json/encode.go", "github.com/lib/pq@v1.10.9/conn.go"
+    assert sites_of(*(((own, CallSite("f", file, 1)), 1) for file in files)) == {own: 3}
+
+
 def test_an_empty_profile_has_no_call_sites() -> None:
     assert not call_sites(empty_stack_profile())
