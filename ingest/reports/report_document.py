@@ -17,6 +17,7 @@ from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.call_sites import is_own_file
 from ingest.querier.types import Selection
 from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
 from ingest.releases.calls.costs import CallTable
@@ -90,7 +91,9 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
     for one in caused[:_MAX_LISTED]:
         where = ""
         cause = next((found for found in one.explanation.functions if found.is_cause), None)
-        if cause is not None and (lines := one.explanation.lines.get(cause.function)):
+        lines = one.explanation.lines.get(cause.function, ()) if cause is not None else ()
+        # The sentences about routes and tasks name lines of the application, which say more than one of a library.
+        if cause is not None and lines and (is_own_file(lines[0].file) or not one.explanation.found.handlers):
             where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
         result = f"{comparison_summary(one.explanation, style)} {_cost(one, style)}"
         yield f"{_title(one, style)}: {result}{where}{_rollback(one, report, style)}"

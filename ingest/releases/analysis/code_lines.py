@@ -17,6 +17,8 @@ from ingest.releases.analysis.call_changes import Cause
 #: A function is named only if it accounts for this fraction of the growth.
 _LEAST_OF_GROWTH: Final = 0.25
 _STATEMENT_FILE: Final = "<sql>"
+#: The functions of importlib that an import statement calls.
+_IMPORT: Final = ("_find_and_load", "_handle_fromlist")
 
 
 class CodePath(NamedTuple):
@@ -63,6 +65,15 @@ def grown_line(before: PathValues, after: PathValues, least_factor: float = 1.0)
         _, closest = min((abs(value - old), site) for site, value in unmatched.items())
         del unmatched[closest]
     return max(unmatched, key=unmatched.__getitem__)
+
+
+def without_imports(values: PathValues) -> PathValues:
+    """Omit the import statements of modules. They run once per process, even if a first request triggers them."""
+    return {
+        path: value
+        for path, value in values.items()
+        if not (path.own.function == "<module>" and path.called in _IMPORT)
+    }
 
 
 def cause_at(site: CallSite, values: PathValues) -> Cause:

@@ -8,7 +8,7 @@ from typing import Final
 
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure
-from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line
+from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
 from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_NS
 from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
@@ -105,6 +105,7 @@ def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Ca
         if measure is Measure.FAILURES:
             cause = failure_cause(before, after)
         else:
+            before, after = without_imports(before), without_imports(after)
             site = grown_line(before, after, _UNEVEN * one.right.cpu_ns / one.left.cpu_ns if is_common else 1.0)
             cause = cause_at(site, after) if site else None
         if cause is not None:

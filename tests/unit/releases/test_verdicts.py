@@ -76,6 +76,10 @@ REGRESSIONS = {
         r"GET /similar is new and takes 1[45]\d ms of CPU per request\. "
         r"Its most expensive code is similar \(views.py:70\), which calls ratio\.",
     ),
+    "CPU time beside a lazy import": (
+        [plus(CART, Work("tax", 12, 15), Work("<module>", 2, 30, library="_find_and_load")), ORDER, STOCK],
+        r"GET /cart takes 5\d ms of CPU per request, .* The CPU time grew most in tax \(views.py:12\).*",
+    ),
     "waiting everywhere": (
         [plus(one, replace(PARTNER, function="audit", line=3, wait_ms=60)) for one in SITE],
         r"The service lasts 1\d\d ms per call, was \d\d\. It waits in audit \(views.py:3\).*",
