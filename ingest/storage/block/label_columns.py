@@ -98,6 +98,11 @@ class LabelMaps(ColumnarSeries):
         self.names, self._name = dictionary_encoded(labels.keys[first:end])
         self._values, self._value = dictionary_encoded(labels.items[first:end])
         self._row = np.repeat(np.arange(len(labels), dtype=np.min_scalar_type(len(labels))), np.diff(self._offsets))
+        every = np.arange(len(self.names))
+        #: Whether every row has every label, in the order of ``names``.
+        self._is_regular = bool(
+            (np.diff(self._offsets) == len(every)).all() and (self._name.reshape(len(self), len(every)) == every).all()
+        )
         texts = sum(sys.getsizeof(text) + 8 for text in (*self.names, *self._values))
         self.memory_bytes = texts + sum(one.nbytes for one in (self._offsets, self._name, self._value, self._row))
 
@@ -110,7 +115,7 @@ class LabelMaps(ColumnarSeries):
         return tuple(zip(names, map(self._values.__getitem__, self._value[pairs].tolist()), strict=True))
 
     def names_of(self, rows: I64) -> list[str]:
-        if len(self._name) == len(self) * len(self.names) and len(rows):  # every row has every label
+        if self._is_regular and len(rows):
             return self.names
         pairs = ranges(self._offsets[rows], self._offsets[rows + 1] - self._offsets[rows])[1]
         return [self.names[code] for code in distinct(self._name[pairs])[0].tolist()]
@@ -118,8 +123,11 @@ class LabelMaps(ColumnarSeries):
     def column(self, name: str, series: I64) -> LabelColumn:
         if name not in self.names:
             return LabelColumn((), np.full(len(series), -1, np.int64))
+        number = self.names.index(name)
+        if self._is_regular:
+            return LabelColumn(self._values, self._value[number :: len(self.names)][series].astype(np.int64))
         codes = np.full(len(self), -1, np.int64)
-        pairs = np.flatnonzero(self._name == self.names.index(name))
+        pairs = np.flatnonzero(self._name == number)
         codes[self._row[pairs]] = self._value[pairs]
         return LabelColumn(self._values, codes[series])
 

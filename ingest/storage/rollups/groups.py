@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
-from typing import Any
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -24,8 +24,7 @@ from ingest.storage.parts.series_table import group_series
 from ingest.storage.rollups import schema
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class RollupGroup:
+class RollupGroup(NamedTuple):
     """The labels shared by a group of series. A roll-up sums the series of each group."""
 
     service: str
@@ -33,7 +32,7 @@ class RollupGroup:
     labels: Labels
 
     def without(self, names: Collection[str]) -> RollupGroup:
-        return replace(self, labels=tuple(pair for pair in self.labels if pair[0] not in names))
+        return self._replace(labels=tuple([pair for pair in self.labels if pair[0] not in names]))
 
 
 class GroupedProfiles:
