@@ -109,7 +109,10 @@ class Replay:
             sides |= {f"{side}_{name}": value for name, value in self._range.items()}
         self._timed(f"release comparison, {stage}", 1000, "/api/v1/compare", False, profile_type=CPU_TIME.id, **sides)
         self._timed(f"service page, {stage}", 1000, "/service", service=self._next_service())
-        self._timed(f"endpoint page, {stage}", 1000, "/endpoint", service=self._next_service(), route=route)
+        for tab in ("releases", "queries", "memory"):
+            self._timed(f"service page, {tab}, {stage}", 1000, "/service", service=self._next_service(), tab=tab)
+        for name, view in (("endpoint page", ""), ("endpoint page, slowest calls", "slow")):
+            self._timed(f"{name}, {stage}", 1000, "/endpoint", service=self._next_service(), route=route, show=view)
 
     def time_tables(self, stage: str, goal_ms: int) -> None:
         service = self._next_service()
