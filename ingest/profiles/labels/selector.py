@@ -18,6 +18,7 @@ import json
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 import re2
@@ -127,6 +128,7 @@ def matchers_to_json(matchers: Sequence[Matcher]) -> str:
     return json.dumps([[matcher.name, matcher.op, matcher.value] for matcher in matchers])
 
 
+@lru_cache(maxsize=256)  # a query decodes its matchers once per block
 def matchers_from_json(text: str) -> tuple[Matcher, ...]:
     """Decode the result of :func:`matchers_to_json`. Raises ``ValueError`` for invalid input."""
     rows = json.loads(text)

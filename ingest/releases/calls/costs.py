@@ -16,11 +16,13 @@ from ingest.profiles.calls import CALL_DURATION, QUERIES, WHOLE_SERVICE, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.promql.series import F64
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection, SourceReport
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, Measure
 from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
 from ingest.releases.calls.counts import CallCounts, CallSeries, CallSource, CountedCalls
+from ingest.releases.calls.coverage import Mask
 from ingest.releases.calls.denominator import Denominator, denominator_of
 from ingest.releases.calls.notes import coverage_notes, source_notes, total_of, uncovered_steps
 from ingest.releases.calls.steps import PROFILE_MS, SHORT_PERIOD_MS, step_length_ms, with_profiles
@@ -174,15 +176,26 @@ def _with_zero_queries(counted: CountedCalls) -> CountedCalls:
 
 
 def _per_call(series: Sequence[CallSeries], cpu: ProfileType) -> PerCall:
+    covered = np.array([one.covered for one in series])
+    calls = _covered_sums([one.calls for one in series], covered)
+
     def mean(profile_type: ProfileType, *also_sent: ProfileType) -> float | None:
-        sending = [one for one in series if one.values.keys() >= {profile_type, *also_sent}]
-        calls = sum(one.calls[one.covered].sum() for one in sending)
-        return float(sum(one.values[profile_type][one.covered].sum() for one in sending) / calls) if calls else None
+        types = {profile_type, *also_sent}
+        sending = [at for at, one in enumerate(series) if one.values.keys() >= types]
+        if not (count := calls[sending].sum()):
+            return None
+        return float(_covered_sums([series[at].values[profile_type] for at in sending], covered[sending]).sum() / count)
 
     duration_ns, busy_ns = mean(CALL_DURATION, cpu), mean(cpu, CALL_DURATION)
     # CPU time exceeds wall time if a call uses several threads, or by sampling error.
     wait_ns = None if duration_ns is None or busy_ns is None else max(0.0, duration_ns - busy_ns)
-    return PerCall(float(sum(one.calls[one.covered].sum() for one in series)), mean(cpu), wait_ns, mean(QUERIES))
+    return PerCall(float(calls.sum()), mean(cpu), wait_ns, mean(QUERIES))
+
+
+def _covered_sums(lines: Sequence[F64], covered: Mask) -> F64:
+    """Return the sum of each line over its covered steps."""
+    sums: F64 = np.sum(lines, axis=1, where=covered) if lines else np.zeros(0)
+    return sums
 
 
 def _changes(

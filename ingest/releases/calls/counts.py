@@ -361,13 +361,14 @@ class _Pairing:
         }
         is_mixed = np.sum(list(present.values()), axis=0) > 1
         sent = [one for one, lines in process.costs.items() if lines]
+        is_filtered = bool(self.cost_labels or self.matchers)
         for variant, has_costs in present.items():
             is_own = has_costs & ~is_mixed if len(variants) > 1 else np.ones_like(covered)
             series: dict[Handler | None, CallSeries] = {}
             for profile_type, lines in (*process.costs.items(), (None, process.calls)):
                 for handler, (labels, line) in lines:
                     all_labels = labels if profile_type is not None else {**labels, **dict(variant)}
-                    if _only(all_labels, self.cost_labels) != variant or not self._matches(all_labels):
+                    if is_filtered and not self._belongs(all_labels, variant):
                         continue
                     if handler not in series:
                         values = {one: np.zeros(process.steps) for one in sent}
@@ -375,14 +376,15 @@ class _Pairing:
                             tuple(sorted(key + variant)), handler, np.zeros(process.steps), values, covered & is_own
                         )
                     if profile_type is None:
-                        series[handler].calls[is_own] += np.nan_to_num(line[is_own])
+                        series[handler].calls[:] += np.where(is_own & ~np.isnan(line), line, 0)
                     else:
                         series[handler].values[profile_type][:] += line
             yield from series.values()
 
-    def _matches(self, labels: Mapping[str, str]) -> bool:
-        return all(one.matches(labels.get(one.name, "")) for one in self.matchers)
+    def _belongs(self, labels: Mapping[str, str], variant: Labels) -> bool:
+        is_selected = all(one.matches(labels.get(one.name, "")) for one in self.matchers)
+        return is_selected and _only(labels, self.cost_labels) == variant
 
 
 def _only(labels: Mapping[str, str], names: Sequence[str]) -> Labels:
-    return tuple((name, labels[name]) for name in names if labels.get(name))
+    return tuple([(name, labels[name]) for name in names if labels.get(name)])

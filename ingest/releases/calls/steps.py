@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import Final
 
 import numpy as np
@@ -54,14 +56,13 @@ def totals_by_type(
     any_kind = Matcher(LABEL_PROFILE_TYPE, "=~", "|".join(re.escape(one.id) for one in kinds))
     sel = replace(sel, matchers=(*sel.matchers, any_kind), profile_type=None)
     every, found = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []
+    places = [bisect_left(labels, (LABEL_PROFILE_TYPE,)) for labels in every.groups]
+    type_ids = np.array([labels[at][1] for labels, at in zip(every.groups, places, strict=True)], object)
+    others = [labels[:at] + labels[at + 1 :] for labels, at in zip(every.groups, places, strict=True)]
     for kind in kinds:
-        pair = LABEL_PROFILE_TYPE, kind.id
-        own = np.flatnonzero([pair in labels for labels in every.groups])
-        groups, rows = (
-            [tuple(one for one in every.groups[at] if one != pair) for at in own.tolist()],
-            np.isin(every.group, own),
-        )
-        group = np.searchsorted(own, every.group[rows])
+        is_own = type_ids == kind.id
+        groups, rows = list(compress(others, is_own.tolist())), is_own[every.group]
+        group = (np.cumsum(is_own) - 1)[every.group[rows]]
         found.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
     return log.result(found)
 
@@ -97,7 +98,12 @@ def with_profiles(querier: Querier, sel: Selection) -> QueryResult[Selection]:
         is_coarse = step_ms > MS_PER_SECOND and 4 * (last_ms - first_ms) <= end_ms - start_ms
         return filled(first_ms, last_ms) if is_coarse else (first_ms, last_ms)
 
-    if end_ms - start_ms >= LONG_RANGE_MS:
+    def is_filled(from_ms: int) -> bool:
+        hour = replace(sel, start_ms=from_ms, end_ms=from_ms + MS_PER_HOUR)
+        return len(log.value(querier.totals(hour, MS_PER_HOUR + 1, ())).step) > 0
+
+    # A service that ran at both ends of a long range needs no search through all its hours.
+    if end_ms - start_ms >= LONG_RANGE_MS and not (is_filled(start_ms) and is_filled(end_ms - MS_PER_HOUR)):
         [totals] = log.value(aligned_totals(querier, sel, kinds, MS_PER_HOUR, ()))
         if not len(totals.step):
             return log.result(sel)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 
 import msgspec
 import numpy as np
@@ -41,10 +40,7 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
         if not self.overlaps(min_time_ns, max_time_ns):
             return False
         values = dict(known)
-        return all(one.name not in values or one.matches(values[one.name]) for one in _parsed(self.matchers))
-
-
-_parsed = lru_cache(maxsize=1024)(matchers_from_json)
+        return all(one.name not in values or one.matches(values[one.name]) for one in matchers_from_json(self.matchers))
 
 
 class PartDeletions:
@@ -52,7 +48,7 @@ class PartDeletions:
 
     def __init__(self, deletions: Sequence[Deletion], part: Part) -> None:
         overlapping = (one for one in deletions if one.overlaps(part.min_time_ns, part.max_time_ns))
-        matches = ((one, match_series(part, _parsed(one.matchers))) for one in overlapping)
+        matches = ((one, match_series(part, matchers_from_json(one.matchers))) for one in overlapping)
         self._matches = [(one, match) for one, match in matches if len(match.possible)]
 
     def __bool__(self) -> bool:
@@ -74,7 +70,9 @@ class PartDeletions:
 
     def group_mask(self, table: Series, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
         """Return a mask of the deleted sample groups, whose labels are in ``table``."""
-        return _deleted([(one, table.select(_parsed(one.matchers))) for one, _ in self._matches], series, time_ns)
+        return _deleted(
+            [(one, table.select(matchers_from_json(one.matchers))) for one, _ in self._matches], series, time_ns
+        )
 
     def rows(self, rows: Rows) -> Rows:
         """Return the stored rows that are not deleted as a whole."""

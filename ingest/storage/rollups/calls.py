@@ -17,14 +17,14 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from ingest.profiles.calls import BUCKET_CALLS, CALL_LABELS, FAILURES
+from ingest.profiles.coverage import ranges
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.profiles.stacks.projection import function_names, tree_by_name
 from ingest.storage.block.label_columns import LabelMaps, dictionary_encoded
-from ingest.storage.block.list_columns import list_column
+from ingest.storage.block.list_columns import flat_lists, list_column
 from ingest.storage.block.reader import Block
-from ingest.storage.block.symbol_tables import owned
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import group_series
@@ -157,14 +157,17 @@ def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> t
         table = file.read_row_group(number, columns, use_threads=False)
         labels = LabelMaps(table["labels"].combine_chunks())
         selected = labels.select(query.matchers)
-        lists = [table[name].combine_chunks().take(selected) for name in columns[1:]]
-        time_ns, total, count = (owned(one.flatten(), np.int64) for one in lists[:3])
-        step = steps[time_ns // NS_PER_HOUR - first_hour]
-        at = np.flatnonzero(step >= 0)
-        rows, row = distinct(np.repeat(selected, np.diff(lists[0].offsets))[at])
+        (offsets, time_ns), (_, total), (_, count) = (flat_lists(table[name]) for name in columns[1:4])
+        row, at = ranges(offsets[selected], np.diff(offsets)[selected])
+        step = steps[time_ns[at] // NS_PER_HOUR - first_hour]
+        row, at, step = (one[step >= 0] for one in (row, at, step))
+        rows, row = distinct(selected[row])
         groups, group = group_series(labels, rows, query.group_by)
-        leaves, leaf = dictionary_encoded(lists[3].flatten()) if query.by_leaf else ([""], np.zeros_like(step))
-        used, leaf = distinct(leaf[at])
-        found.append(Totals(groups, [leaves[one] for one in used.tolist()], group[row], step[at], leaf, total[at]))
+        leaves, leaf = [""], np.zeros_like(at)
+        if query.by_leaf:
+            leaves, codes = dictionary_encoded(table["functions"].combine_chunks().flatten())
+            used, leaf = distinct(codes[at])
+            leaves = [leaves[one] for one in used.tolist()]
+        found.append(Totals(groups, leaves, group[row], step, leaf, total[at]))
         profiles += int(count[at].sum())
     return found[0] if len(found) == 1 else Totals.together(found), profiles
