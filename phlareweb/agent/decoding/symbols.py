@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from phlareweb.agent.decoding.line_tables import line_ranges
+from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.delivery.profiles import Frame
 from phlareweb.agent.schemas import TRUNCATED
 from phlareweb.agent.template_frames import frame_in
@@ -75,8 +74,7 @@ class SymbolTable(dict[int, Frame | None]):
         if not function:
             return frame_in(self._definitions[offset][0], 0) if offset else TRUNCATED
         code = self.functions[function]
-        starts, lines = line_ranges(code.line_table, code.first_line)
-        line = lines[bisect_right(starts, offset) - 1]
+        line = line_at(code.line_table, code.first_line, offset)
         if code.flags & _CO_COROUTINE:
             self._in_coroutines.add(location)
         if code.template and (template := self._definitions[code.template])[1] == code.file:

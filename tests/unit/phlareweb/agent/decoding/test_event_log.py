@@ -7,7 +7,6 @@ import marshal
 import mmap
 import os
 import tempfile
-from bisect import bisect_right
 from collections import Counter
 from itertools import pairwise
 from pathlib import Path
@@ -20,7 +19,7 @@ from hypothesis import strategies as st
 
 from phlareweb.agent.decoding import events
 from phlareweb.agent.decoding.aggregator import MAX_WAITING_INTERVALS, EventAggregator
-from phlareweb.agent.decoding.line_tables import line_ranges
+from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.decoding.ring import HEADER_SIZE, RingReader
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.pprof import encode_pprof
@@ -203,14 +202,11 @@ def test_lines_agree_with_the_interpreter() -> None:
     codes = [compile(Path(argparse.__file__).read_bytes(), "argparse.py", "exec")]
     for code in codes:
         codes += [constant for constant in code.co_consts if isinstance(constant, CodeType)]
-        starts, lines = line_ranges(code.co_linetable, code.co_firstlineno)
         expected = {start: line for start, _, line in code.co_lines() if line}
-        assert {start: lines[bisect_right(starts, start) - 1] for start in expected} == expected
+        assert {start: line_at(code.co_linetable, code.co_firstlineno, start) for start in expected} == expected
 
 
 @quick
-@given(st.binary())
-def test_any_bytes_give_ordered_line_ranges(table: bytes) -> None:
-    starts, lines = line_ranges(table, 1)
-
-    assert (starts, len(starts)) == (sorted(starts), len(lines))
+@given(st.binary(), st.integers(0, 1000))
+def test_any_bytes_give_a_positive_line(table: bytes, offset: int) -> None:
+    assert line_at(table, 1, offset) > 0
