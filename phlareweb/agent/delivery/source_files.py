@@ -5,9 +5,11 @@ from __future__ import annotations
 import ast
 import hashlib
 import os
+import re
 import stat
+import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property, lru_cache
 from importlib.util import decode_source
@@ -20,6 +22,8 @@ MAX_LINE_CHARS = 200
 _TEMPLATE_SUFFIXES = (".html", ".htm", ".j2", ".jinja", ".jinja2")
 _MAX_LINK_DEPTH = 8
 _DIGEST_BYTES = 8
+_DEFINITION = re.compile(r"\s*(?=@|(?:async +)?def |class )")
+_FUNCTION_NAME = re.compile(r"def\s+(?=(\w+))")
 
 
 class Excerpt(NamedTuple):
@@ -49,6 +53,8 @@ class SourceFile:
     def __init__(self, content: bytes, is_template: bool = False) -> None:
         self._content, self._is_template = content, is_template
         self.digest = hashlib.blake2b(content, digest_size=_DIGEST_BYTES).hexdigest()
+        self._parsed: dict[range, list[_Scope]] = {}  #: by block
+        self._found: dict[tuple[str, int], _Scope | None] = {}  #: by name and line
 
     def excerpt(self, function: str, line: int) -> Excerpt | None:
         """Return the source text around a frame. ``function`` is the frame's qualified function name.
@@ -57,30 +63,89 @@ class SourceFile:
         enclosing function or statement, and for a template it is the line alone. Returns None if the file does not have
         that function at ``line``.
         """
-        lines, scopes = self._parsed
+        if not 0 < line <= len(self._lines):
+            return None
         if self._is_template:
-            return Excerpt(line, lines[line - 1]) if 0 < line <= len(lines) else None
+            return self._excerpt(line, line)
         name = function.rpartition(".")[2]
-        around = [one for one in scopes if one.first_line <= line <= one.last_line]
-        scope = next((one for one in reversed(around) if name == one.name or name.startswith("<")), None)
-        if scope is None:
+        if (name, line) not in self._found:
+            self._found[name, line] = self._scope_at(name, line)
+        if (scope := self._found[name, line]) is None:
             return None
         if name == "<module>" and scope.name:  # the module only defines the function, and does not run its body
-            return Excerpt(line, lines[line - 1])
+            return self._excerpt(line, line)
         first = line - (line - scope.first_line) % MAX_EXCERPT_LINES
-        return Excerpt(first, "\n".join(lines[first - 1 : min(scope.last_line, first + MAX_EXCERPT_LINES - 1)]))
+        return self._excerpt(first, min(scope.last_line, first + MAX_EXCERPT_LINES - 1))
 
     @cached_property
-    def _parsed(self) -> tuple[list[str], list[_Scope]]:
-        """The file's lines and its scopes, outermost first. Both are empty if the file cannot be parsed."""
+    def _lines(self) -> list[str]:
+        """The file's lines; empty if the file cannot be decoded."""
         try:
-            with warnings.catch_warnings(action="ignore"):  # warnings would go to the program's stderr
-                text = decode_source(self._content)
-                module = ast.parse("" if self._is_template else text)
-        except (SyntaxError, ValueError, RecursionError, MemoryError):
-            return [], []
-        lines = [line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]}…" for line in text.split("\n")]
-        return lines, _scopes(module, is_top_level=True)
+            return decode_source(self._content).split("\n")
+        except (SyntaxError, ValueError):
+            return []
+
+    @cached_property
+    def _function_names(self) -> set[str]:
+        return set(_FUNCTION_NAME.findall("\n".join(self._lines)))
+
+    def _excerpt(self, first: int, last: int) -> Excerpt:
+        lines = self._lines[first - 1 : last]
+        return Excerpt(first, "\n".join(_shortened(line) for line in lines))
+
+    def _scope_at(self, name: str, line: int) -> _Scope | None:
+        """Return the innermost scope around ``line`` that can contain the code called ``name``."""
+        if not name.startswith("<") and name not in self._function_names:  # the body of a class
+            return None
+        for block in _blocks_around(self._lines, line - 1):
+            if block not in self._parsed:
+                self._parsed[block] = _parse_block(self._lines, block)
+            for scope in reversed(self._parsed[block]):
+                if scope.first_line <= line <= scope.last_line and (name == scope.name or name.startswith("<")):
+                    return scope
+        return None
+
+
+def _shortened(line: str) -> str:
+    return line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]}…"
+
+
+def _blocks_around(lines: Sequence[str], index: int) -> Iterator[range]:
+    """Yield the line indexes of each definition that seems to contain a line, innermost first, and then of the file.
+
+    Parsing a large module takes tens of milliseconds, so definitions are found by blank lines and indentation. If that
+    cuts through a string or brackets, the block does not parse, and the caller goes on to the next one.
+    """
+    outer_limit = sys.maxsize
+    for start in range(index, 0, -1):
+        if (found := _DEFINITION.match(lines[start])) and found.end() < outer_limit and _begins_paragraph(lines, start):
+            indent = outer_limit = found.end()
+            dedented = (end for end in range(start + 1, len(lines)) if lines[end][: indent + 1].strip())
+            block = range(start, next((end for end in dedented if _begins_paragraph(lines, end)), len(lines)))
+            if index in block:
+                yield block
+            if not indent:
+                break
+    yield range(len(lines))
+
+
+def _begins_paragraph(lines: Sequence[str], index: int) -> bool:
+    """Return whether a line is the first code after a blank line or a colon. It then cannot follow a decorator."""
+    before = (lines[earlier].strip() for earlier in range(index - 1, -1, -1))
+    previous = next((text for text in before if not text.startswith("#")), "")
+    return lines[index].lstrip()[0] != "#" and previous[-1:] in ("", ":")
+
+
+def _parse_block(lines: Sequence[str], block: range) -> list[_Scope]:
+    """Return the scopes in a block, outermost first; none if it does not parse. Only a whole file has statements."""
+    # The padding preserves the line numbers.
+    header = "if True:" if block.start and lines[block.start][0].isspace() else ""
+    text = header + "\n" * block.start + "\n".join(lines[block.start : block.stop])
+    try:
+        with warnings.catch_warnings(action="ignore"):  # warnings would go to the program's stderr
+            return _scopes(ast.parse(text), is_top_level=not block.start)
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return []
 
 
 def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:

@@ -36,8 +36,9 @@ SystemNames = Mapping[Frame, str]
 def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | None]) -> SystemNames:
     """Return each frame's ``system_name`` value. A frame is omitted if ``read`` returns None for its source file."""
     frames = {frame for stack, _ in profile.samples for frame in stack}
-    files = {path: file for path in {path for _, path, _ in frames} if (file := read(path)) is not None}
-    hot = _hot_functions(profile)
+    paths = {path for _, path, _ in frames}
+    files = {path: file for path in paths if (file := read(path)) is not None}
+    hot = _hot_functions(profile, {path for path in paths if not _LIBRARY.search(path)})
     excerpts: dict[tuple[str, str], dict[Frame, Excerpt]] = {key: {} for key in hot}
     names = {}
     for frame in frames:
@@ -56,30 +57,23 @@ def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | Non
     return names
 
 
-def _hot_functions(profile: ProcessProfile) -> list[tuple[str, str]]:
+def _hot_functions(profile: ProcessProfile, own_paths: set[str]) -> list[tuple[str, str]]:
     """Return the name and file of each hot function, hottest first.
 
     Library functions are ranked by their self value only, so that a framework's call chain does not use up the size
     limit. The nearest own function in each stack of a call is always included, because the endpoint page lists it.
     """
-    own: Counter[tuple[str, str]] = Counter()
-    total: Counter[tuple[str, str]] = Counter()
+    heat: Counter[tuple[str, str]] = Counter()
     nearest: set[tuple[str, str]] = set()
     for (stack, labels), values in profile.samples.items():
-        if any(name in ("route", "task") for name, _ in labels):
-            nearest.update(islice((frame[:2] for frame in stack if _is_own(frame[1])), 1))
-        for frame in stack[:1]:
-            own[frame[:2]] += values[0]
-        for key in {frame[:2] for frame in stack}:
-            total[key] += values[0]
-    least = HOT_SHARE * own.total()
-    heat = {key: own[key] if _LIBRARY.search(key[1]) else value for key, value in total.items()}
+        own = [frame[:2] for frame in stack if frame[1] in own_paths]
+        if own and any(name in ("route", "task") for name, _ in labels):
+            nearest.update(islice((key for key in own if key[1].startswith("/")), 1))
+        for key in {stack[0][:2], *own} if stack else ():
+            heat[key] += values[0]
+    least = HOT_SHARE * sum(values[0] for (stack, _), values in profile.samples.items() if stack)
     hot = {key for key, value in heat.items() if value and value >= least}
     return sorted(hot | nearest, key=lambda key: (-heat[key], key))
-
-
-def _is_own(path: str) -> bool:
-    return path.startswith("/") and not _LIBRARY.search(path)
 
 
 class SourceReader:

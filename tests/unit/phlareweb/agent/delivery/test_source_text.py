@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
+import ast
 import os
 import tempfile
 import threading
@@ -63,6 +65,39 @@ def test_an_excerpt_is_the_function_or_one_statement_of_a_module(
 )
 def test_a_frame_that_does_not_match_the_file_has_no_text(content: bytes, function: str, line: int) -> None:
     assert SourceFile(content).excerpt(function, line) is None
+
+
+def test_only_the_definition_around_a_frame_is_parsed() -> None:
+    content = b"\n\n\nclass Cart:\n    size = 1\n\n    # cached\n    @cached\n    def f(self):\n        pass\n\ndef (\n"
+
+    assert SourceFile(content).excerpt("Cart.f", 10) == Excerpt(8, "    @cached\n    def f(self):\n        pass")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        '    """For example:\n\n    def f():\n        pass\n    """',
+        '    text = """\n\ndef f():\n    pass\n\nend"""',
+        "    items = [\n\n1]",
+        "    first = 1\n\n# a comment",
+    ],
+)
+def test_text_that_looks_like_the_start_or_end_of_a_function_does_not_cut_it(body: str) -> None:
+    function = f"def f():\n{body}\n    return 1"
+    file = SourceFile(f"import os\n\n{function}\n\nx = 1\n".encode())
+
+    assert file.excerpt("f", 3) == file.excerpt("f", 3 + function.count("\n")) == Excerpt(3, function)
+
+
+def test_each_function_of_a_real_module_begins_where_the_parser_says() -> None:
+    content = Path(argparse.__file__).read_bytes()
+    file = SourceFile(content)
+
+    for node in ast.walk(ast.parse(content)):
+        if isinstance(node, ast.FunctionDef):
+            excerpt = file.excerpt(node.name, node.lineno)
+            assert excerpt is not None
+            assert excerpt.first_line == min(one.lineno for one in (node, *node.decorator_list))
 
 
 def test_lines_are_numbered_and_decoded_as_python_does_it() -> None:
