@@ -41,7 +41,13 @@ _MAX_STACKS_PER_CALL = 500
 
 _name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
 _group_of = itemgetter(CALL_LABELS, OUTER_LABELS, THREAD, DETAIL)
+_meter_of = itemgetter(THREAD, CALL_ID, COUNT)
 _call_of, _duration_of, _cpu_of, _nested_of = map(itemgetter, (CALL_ID, VALUE, COUNT, REFERENCE))
+
+
+class _CallNames(dict[int, CallName]):
+    def __missing__(self, _call: int) -> CallName:
+        return _NO_NAME
 
 
 class _SampledCall:
@@ -75,8 +81,11 @@ class CallLedger:
         )
         self._definitions = definitions
         self._ended: dict[int, Header] = {}  #: in the intervals that are yet to be added
-        #: The calls that are being reported before their end: the latest name, and the interval of the latest event.
-        self._running: dict[int, tuple[CallName, int]] = {}
+        #: The calls that are being reported before their end, with the interval of their latest event.
+        self._running: dict[int, int] = {}
+        self._names = _CallNames()  #: of the ended and the running calls
+        #: Returns the name that a call ends with, as far as it is known. Not a method, because it runs for each event.
+        self.name_of: Callable[[int], CallName] = self._names.__getitem__
         self._sampled: defaultdict[int, _SampledCall] = defaultdict(_SampledCall)
         self._metered_ns: dict[int, int] = {}
         self._intervals = 0
@@ -85,12 +94,13 @@ class CallLedger:
     def preview(self, interval: Interval) -> set[int]:
         """Note the calls that end in an interval. Return the others that it mentions."""
         self._ended.update(interval.calls)
+        self._names.update(zip(interval.calls, map(_name_of, interval.calls.values()), strict=True))
         mentioned = {*map(_call_of, interval.events), *map(_call_of, interval.queries), *map(_call_of, interval.meters)}
         return mentioned.difference(interval.calls, [0])
 
     def knows(self, calls: set[int]) -> bool:
         """Return whether each call has ended, or has already been waited for in vain."""
-        return all(call in self._ended or call in self._running for call in calls)
+        return self._names.keys() >= calls
 
     def open_interval(self, interval: Interval, unfinished: set[int], later: list[Interval]) -> None:
         """Give the calls that are still running their latest name. ``unfinished`` is the result of :meth:`preview`."""
@@ -98,13 +108,8 @@ class CallLedger:
         if names := {call: self.name_of(call) for call in unfinished if call not in self._ended}:
             for one in (interval, *later):
                 names |= {_call_of(row): _name_of(row) for row in (*one.queries, *one.events) if _call_of(row) in names}
-            self._running |= {call: (name, self._intervals) for call, name in names.items()}
-
-    def name_of(self, call: int) -> CallName:
-        """Return the name that a call ends with, as far as it is known."""
-        if (header := self._ended.get(call)) is not None:
-            return _name_of(header)
-        return self._running[call][0] if call in self._running else _NO_NAME
+            self._names.update(names)
+            self._running |= dict.fromkeys(names, self._intervals)
 
     def add_cpu_sample(self, event: SamplerEvent, stack: Stack) -> None:
         """Add a CPU sample to its call, if it has one."""
@@ -112,7 +117,7 @@ class CallLedger:
             self._sampled[event.call].add(stack, event.span, 0, event.weight)
         if event.call != event.reference:
             for call in (event.call, event.reference):
-                if call in self._ended or call in self._running:
+                if call in self._names:
                     self._sampled[call].is_interleaved = True
 
     def add_wall_sample(self, event: SamplerEvent, key: SampleKey, wall_ns: int, profile: Samples) -> None:
@@ -127,13 +132,13 @@ class CallLedger:
 
     def _add_metered_times(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Give ``cpu`` the time that each thread used for each handler."""
-        times: defaultdict[tuple[int, CallName], int] = defaultdict(int)
-        for meter in interval.meters:
-            call, cpu_ns = meter[CALL_ID], meter[COUNT]
-            times[meter[THREAD], self.name_of(call)] += cpu_ns
-            self._metered_ns[call] = self._metered_ns.get(call, 0) + cpu_ns
-        for (thread, name), cpu_ns in times.items():
-            cpu.add_time(thread, cpu_ns, meter=self.labels_of(name))
+        times: defaultdict[tuple[int, CallName], list[int]] = defaultdict(list)
+        metered_ns, name_of = self._metered_ns, self.name_of
+        for thread, call, cpu_ns in map(_meter_of, interval.meters):
+            times[thread, name_of(call)].append(cpu_ns)
+            metered_ns[call] = metered_ns.get(call, 0) + cpu_ns
+        for (thread, name), parts in times.items():
+            cpu.add_time(thread, sum(parts), meter=self.labels_of(name))
 
     def close_interval(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Count the calls that ended in an interval, and give ``cpu`` the metered times."""
@@ -154,9 +159,10 @@ class CallLedger:
             add_samples(self._wall.sampled[labels], sampled.held)
             if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
                 self._wall.durations[labels] -= sampled.reported_ns
-        silent = [call for call, (_, last) in self._running.items() if self._intervals - last > _MAX_SILENT_INTERVALS]
-        for table in (self._ended, self._running, self._sampled, self._metered_ns):
-            for call in (table.keys() & interval.calls.keys()) | (table.keys() & silent):
+        silent = [call for call, last in self._running.items() if self._intervals - last > _MAX_SILENT_INTERVALS]
+        finished = {*interval.calls, *silent}
+        for table in (self._ended, self._running, self._names, self._sampled, self._metered_ns):
+            for call in finished.intersection(table):
                 del table[call]
 
     def take(self, wall: Samples) -> SamplesBySchema:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import marshal
+import re
 import struct
 from collections import OrderedDict
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.symbols import CodeInfo, HashedStack, SymbolTable, is_profiler_frame
@@ -45,6 +47,9 @@ EXCEPTION = 23  #: count: exceptions
 HEADER = struct.Struct("=BBHIIIQIIqqQ")
 Header = tuple[int, ...]
 KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS, VALUE, COUNT, REFERENCE = range(12)
+
+#: Consecutive calls, queries and meters without a payload. They are most of a log, and are unpacked in batches.
+_COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUERY, METER, HEADER.size - 8))
 
 #: A bit of the field LABELS: the call began inside that block.
 ENCLOSES_CALL = 1 << 31
@@ -109,34 +114,44 @@ class EventDecoder:
             raise ValueError(f"the event log is damaged: {error!r}") from error
 
     def _decode(self, log: bytes) -> list[Interval]:
-        complete, interval, position, unpack, header_size = [], self.current, 0, HEADER.unpack_from, HEADER.size
+        complete, position = [], 0
         while position < len(log):
-            header = unpack(log, position)
-            kind, size, start = header[KIND], header[SIZE], position + header_size
-            position = start + (size + 7 & ~7)
-            if kind == CALL:
-                interval.calls[header[CALL_ID]] = header
-                self._running_calls.discard(header[CALL_ID])
-                if size:
-                    interval.failures[header[CALL_ID]] = _without_profiler(marshal.loads(log[start : start + size]))
-            elif kind == QUERY:
-                interval.queries.append(header)
-                if (sites := header[REFERENCE]) not in interval.sites:
-                    interval.sites[sites] = self._sites.get(sites & 0xFFFFFFFF, ()), self._sites.get(sites >> 32, ())
-            elif kind == METER:
-                interval.meters.append(header)
-            elif kind > INTERVAL:
-                self._add_event(header, log[start : start + size])
-            elif kind < INTERVAL:
-                self._add_symbol(header, log[start : start + size])
-            else:
-                interval.end_ns = header[VALUE]
-                complete.append(interval)
-                interval = self.current = Interval()
+            if run := _COUNTED_RUN.match(log, position):
+                self._add_counted(HEADER.iter_unpack(run[0]))
+                position = run.end()
+                continue
+            header = HEADER.unpack_from(log, position)
+            kind, size, start = header[KIND], header[SIZE], position + HEADER.size
+            payload, position = log[start : start + size], start + (size + 7 & ~7)
+            if kind > INTERVAL:
+                self._add_event(header, payload)
+            elif kind < CALL:
+                self._add_symbol(header, payload)
+            elif kind == INTERVAL:
+                self.current.end_ns = header[VALUE]
+                complete.append(self.current)
+                self.current = Interval()
                 self._running_calls &= {event.call for event in self._last_wall.values()}
+            else:
+                self._add_counted([header])
+                if kind == CALL:
+                    self.current.failures[header[CALL_ID]] = _without_profiler(marshal.loads(payload))
         if position > len(log):
             raise EOFError("the last event is incomplete")
         return complete
+
+    def _add_counted(self, headers: Iterable[Header]) -> None:
+        interval = self.current
+        for header in headers:
+            if (kind := header[KIND]) == METER:
+                interval.meters.append(header)
+            elif kind == CALL:
+                interval.calls[header[CALL_ID]] = header
+                self._running_calls.discard(header[CALL_ID])
+            else:
+                interval.queries.append(header)
+                if (sites := header[REFERENCE]) not in interval.sites:
+                    interval.sites[sites] = self._sites.get(sites & 0xFFFFFFFF, ()), self._sites.get(sites >> 32, ())
 
     def _add_symbol(self, header: Header, payload: bytes) -> None:
         kind = header[KIND]
