@@ -8,6 +8,7 @@ uploader.
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import resource
@@ -43,6 +44,8 @@ _FIRST_MESSAGE_SECONDS = 10.0
 _SERVER_START_SECONDS = 30 * 60.0
 #: The search for unprofiled processes slows down to this interval, because launchers act early.
 _MAX_ESCAPE_SEARCH_SECONDS = 30.0
+#: For the youngest generation. Decoded events live for a second or two, so most are freed before a collection.
+_GC_THRESHOLD = 20_000
 
 
 class Uploader:
@@ -220,6 +223,8 @@ def serve(arguments: Sequence[str]) -> None:
         signal.signal(number, signal.SIG_IGN)
     with suppress(OSError, ValueError):  # each profiled process takes several descriptors
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    gc.freeze()
+    gc.set_threshold(_GC_THRESHOLD)
     try:
         secret = os.fsencode(os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")[2])
         reporter = RunReporter(RunOptions(**json.loads(arguments[0]))) if arguments else Reporter()
