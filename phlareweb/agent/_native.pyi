@@ -93,7 +93,11 @@ def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""
 
 def hook_locks(
-    lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], ...], creation_site: Callable[[], int] | None, /
+    lock: type,
+    rlock: type,
+    ignored_globals: tuple[dict[str, Any], dict[str, Any]],
+    creation_site: Callable[[], int] | None,
+    /,
 ) -> bool:
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
 

@@ -14,6 +14,7 @@
 /* An acquisition that takes less time did not wait. */
 #define MIN_WAIT_NS (10 * MICROSECOND)
 #define HOLD_SLOTS 1024
+#define IGNORED_MODULES 2
 #define TYPE_ALLOC 304 /* the offset of PyTypeObject.tp_alloc */
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
@@ -23,7 +24,7 @@ enum operation { ACQUIRE, ACQUIRE_AGAIN, RELEASE, RELEASE_ALL };
 static struct hold { PyObject *lock; int64_t since; int depth; } holds[HOLD_SLOTS];
 static struct budget wait_budget = {.free = 8}, hold_budget = {.free = 1};
 static PyObject *creation_site;
-static PyObject *ignored_globals; /* a tuple with the namespaces of modules whose locks are not timed */
+static PyObject *ignored_globals[IGNORED_MODULES]; /* the namespaces of modules whose locks are not timed */
 
 static void record_duration(enum event_kind kind, struct budget *budget, PyObject *lock, int64_t duration_ns) {
     double weight = sample_weight(budget, duration_ns);
@@ -37,23 +38,26 @@ static void record_duration(enum event_kind kind, struct budget *budget, PyObjec
 
 static bool is_caller_timed(void) {
     PyObject *globals = PyEval_GetGlobals();
-    for (Py_ssize_t index = PyTuple_Size(ignored_globals); index--;)
-        if (globals == PyTuple_GetItem(ignored_globals, index)) return false;
+    for (int index = 0; index < IGNORED_MODULES; index++)
+        if (globals == ignored_globals[index]) return false;
     return true;
 }
 
-static PyObject *call_timed(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
-    if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
-    struct hold *hold = &holds[((uintptr_t)lock >> 4) % HOLD_SLOTS];
-    if (operation == RELEASE || operation == RELEASE_ALL) {
-        bool ends = hold->lock == lock && (operation == RELEASE_ALL || --hold->depth == 0);
-        int64_t held_ns = ends ? read_clock(CLOCK_MONOTONIC) - hold->since : 0;
-        if (ends) hold->lock = NULL;
-        PyObject *result = original(lock, a, b, c);
-        if (ends && result) record_duration(EVENT_LOCK_HOLD, &hold_budget, lock, held_ns);
-        return result;
-    }
+static struct hold *hold_of(PyObject *lock) { return &holds[((uintptr_t)lock >> 4) % HOLD_SLOTS]; }
 
+static PyObject *release(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
+    struct hold *hold = hold_of(lock);
+    if (hold->lock != lock || !is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
+    if (operation == RELEASE && --hold->depth != 0) return original(lock, a, b, c);
+    int64_t held_ns = read_clock(CLOCK_MONOTONIC) - hold->since;
+    hold->lock = NULL;
+    PyObject *result = original(lock, a, b, c);
+    if (result) record_duration(EVENT_LOCK_HOLD, &hold_budget, lock, held_ns);
+    return result;
+}
+
+static PyObject *acquire(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
+    if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
     bool is_timed = is_caller_timed();
     int64_t start = is_timed ? read_clock(CLOCK_MONOTONIC) : 0;
     struct thread *thread = this_thread();
@@ -63,26 +67,27 @@ static PyObject *call_timed(enum operation operation, method original, PyObject 
     if (!is_timed || !result) return result;
 
     int64_t end = read_clock(CLOCK_MONOTONIC);
+    struct hold *hold = hold_of(lock);
     if (result == Py_True && operation == ACQUIRE_AGAIN && hold->lock == lock) hold->depth++;
     else if (result == Py_True) *hold = (struct hold){lock, end, 1};
     if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, lock, end - start);
     return result;
 }
 
-#define HOOK(name, operation)                                                  \
+#define HOOK(name, timed, operation)                                           \
     static method original_##name;                                             \
     static PyObject *hook_##name(PyObject *lock, void *a, void *b, void *c) {  \
-        return call_timed(operation, original_##name, lock, a, b, c);          \
+        return timed(operation, original_##name, lock, a, b, c);               \
     }
-HOOK(lock_acquire, ACQUIRE)
-HOOK(lock_enter, ACQUIRE)
-HOOK(lock_release, RELEASE)
-HOOK(lock_exit, RELEASE)
-HOOK(rlock_acquire, ACQUIRE_AGAIN)
-HOOK(rlock_enter, ACQUIRE_AGAIN)
-HOOK(rlock_release, RELEASE)
-HOOK(rlock_exit, RELEASE)
-HOOK(rlock_release_save, RELEASE_ALL)
+HOOK(lock_acquire, acquire, ACQUIRE)
+HOOK(lock_enter, acquire, ACQUIRE)
+HOOK(lock_release, release, RELEASE)
+HOOK(lock_exit, release, RELEASE)
+HOOK(rlock_acquire, acquire, ACQUIRE_AGAIN)
+HOOK(rlock_enter, acquire, ACQUIRE_AGAIN)
+HOOK(rlock_release, release, RELEASE)
+HOOK(rlock_exit, release, RELEASE)
+HOOK(rlock_release_save, release, RELEASE_ALL)
 
 static PyObject *allocate_lock(PyTypeObject *type, Py_ssize_t items) {
     PyObject *site = is_in_profiled_interpreter() ? PyObject_CallNoArgs(creation_site) : NULL;
@@ -100,7 +105,9 @@ static bool hook_creation(PyObject *type) {
 
 bool hook_locks(PyObject *lock, PyObject *rlock, PyObject *ignored, PyObject *site) {
 #define REPLACE(type, name, suffix) replace_method(type, name, hook_##type##_##suffix, &original_##type##_##suffix)
-    ignored_globals = Py_NewRef(ignored);
+    if (PyTuple_Size(ignored) != IGNORED_MODULES) return false;
+    for (int index = 0; index < IGNORED_MODULES; index++)
+        ignored_globals[index] = Py_NewRef(PyTuple_GetItem(ignored, index));
     creation_site = site == Py_None ? NULL : Py_NewRef(site);
     if (creation_site && !(hook_creation(lock) && hook_creation(rlock))) return false;
     return REPLACE(lock, "release", release) && REPLACE(lock, "__exit__", exit) &&
