@@ -31,9 +31,7 @@ void begin_peeking(enum access access) {
 }
 
 /* On a miss, also copies up to `before` and `after` bytes of the same page. */
-static bool peek_around(uintptr_t address, void *target, size_t size, size_t before, size_t after) {
-    if (address < PAGE || address > UINTPTR_MAX - 2 * PAGE) return false;
-    if (peek_access == READ_DIRECTLY) return memcpy(target, (const void *)address, size);
+static bool peek_safely(uintptr_t address, void *target, size_t size, size_t before, size_t after) {
     for (unsigned index = 0; index < Py_MIN(windows_read, (unsigned)WINDOWS); index++)
         if (windows[index].start <= address && address + size <= windows[index].end)
             return memcpy(target, copies[index] + (address - windows[index].start), size);
@@ -45,6 +43,13 @@ static bool peek_around(uintptr_t address, void *target, size_t size, size_t bef
     windows[index] = window;
     windows_read++;
     return memcpy(target, copies[index] + (address - window.start), size);
+}
+
+/* Inlined, so that a direct read of a few words calls no function. */
+static inline bool peek_around(uintptr_t address, void *target, size_t size, size_t before, size_t after) {
+    if (address < PAGE || address > UINTPTR_MAX - 2 * PAGE) return false;
+    if (peek_access == READ_SAFELY) return peek_safely(address, target, size, before, after);
+    return memcpy(target, (const void *)address, size);
 }
 
 bool peek(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, 0, READ_AHEAD); }
@@ -127,8 +132,6 @@ enum thread_activity activity_or_state_of(pid_t tid) {
     if (!read_thread_file(tid, "/stat", text, sizeof text - 1) || !(name_end = strrchr(text, ')'))) return activity;
     return name_end[2] == 'R' ? ACTIVITY_RUNNABLE : ACTIVITY_SLEEPS;
 }
-
-bool is_in_profiled_interpreter(void) { return PyInterpreterState_Get() == profiled_interpreter; }
 
 bool ignore_error(void) {
     if (PyErr_Occurred() && !PyErr_ExceptionMatches(PyExc_Exception)) return false;

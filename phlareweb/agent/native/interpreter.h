@@ -48,7 +48,8 @@ static inline uintptr_t reference_at(const void *frame, int offset) { return wor
 /* The following need the GIL. */
 bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call);
 bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
-bool is_in_profiled_interpreter(void); /* another interpreter has its own GIL and objects */
+/* Another interpreter has its own GIL and objects. */
+static inline bool is_in_profiled_interpreter(void) { return PyInterpreterState_Get() == profiled_interpreter; }
 bool ignore_error(void); /* clears an Exception; returns false for KeyboardInterrupt and the like */
 /* Replaces the C function of a method. The type and its instances stay the same objects. */
 bool replace_method(PyObject *type, const char *name, void *hook, void *original);

@@ -14,11 +14,6 @@ pid_t process_id;
 
 static _Atomic uint64_t random_state;
 
-int64_t read_clock(clockid_t clock) {
-    struct timespec time;
-    return clock_gettime(clock, &time) == 0 ? time.tv_sec * SECOND + time.tv_nsec : -1;
-}
-
 pid_t current_tid(void) { return (pid_t)syscall(SYS_gettid); }
 
 void system_reset(void) {

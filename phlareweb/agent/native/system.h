@@ -32,10 +32,15 @@ static inline uint64_t hash_bits(uint64_t value, int bits) { return value * 0x9E
 static inline clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
 static inline clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
 
+/* Returns nanoseconds, or -1. */
+static inline int64_t read_clock(clockid_t clock) {
+    struct timespec time;
+    return clock_gettime(clock, &time) == 0 ? time.tv_sec * SECOND + time.tv_nsec : -1;
+}
+
 extern pid_t process_id;
 
-void system_reset(void);             /* once per process, before any other function */
-int64_t read_clock(clockid_t clock); /* nanoseconds, or -1 */
+void system_reset(void); /* once per process, before any other function */
 pid_t current_tid(void);
 double random_fraction(void); /* in [0, 1) */
 int64_t round_randomly(double value);
