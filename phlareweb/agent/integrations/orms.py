@@ -26,12 +26,14 @@ def _report(error: Exception) -> None:
 def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, signals: Any) -> None:
     def count_query(execute: Callable[..., Any], sql: Any, parameters: Any, many: Any, context: Any) -> Any:
         statement = None if statements is None else statements.get(sql, context["connection"].vendor)
-        in_orm_query.set(True)
+        if has_hooked_driver := "psycopg" in sys.modules:  # setting the variable costs as much as counting
+            in_orm_query.set(True)
         start_ns = now_ns()
         try:
             return execute(sql, parameters, many, context)
         finally:
-            in_orm_query.set(False)
+            if has_hooked_driver:
+                in_orm_query.set(False)
             try:
                 profiler.count_query(start_ns, statement)
             except Exception as error:

@@ -21,16 +21,17 @@ _OTHER_METHOD = (NO_ROUTE, ("method", "OTHER"))
 class RunningRequest:
     """A request whose response is not complete yet. Creating one begins its call."""
 
-    #: The patterns of the mounts that the request has passed.
-    prefix = ""
-    #: A boundary inside a request that is not routed yet belongs to that request. Afterwards it begins a sub-request.
-    is_routed = False
-    #: Whether the framework has produced the whole body, although it returns an iterator.
-    is_buffered = False
-    #: The last exception that the framework turned into a response. It is a failure only if the status is 5xx.
-    handled_error: BaseException | None = None
+    __slots__ = ("_method", "call", "handled_error", "is_buffered", "is_routed", "prefix")
 
     def __init__(self, profiler: ProcessProfiler, method: Any) -> None:
+        #: The patterns of the mounts that the request has passed.
+        self.prefix = ""
+        #: A boundary inside a request that is not routed yet belongs to that request. Later it begins a sub-request.
+        self.is_routed = False
+        #: Whether the framework has produced the whole body, although it returns an iterator.
+        self.is_buffered = False
+        #: The last exception that the framework turned into a response. It is a failure only if the status is 5xx.
+        self.handled_error: BaseException | None = None
         labels = _INITIAL_LABELS.get(method, _OTHER_METHOD)
         self._method = labels[1]
         self.call = profiler.begin_call(labels)
@@ -39,7 +40,8 @@ class RunningRequest:
     def set_route(self, pattern: object, more: LabelPairs = ()) -> None:
         """Name the request after the pattern that matched it."""
         self.is_routed = True
-        self.call.rename((("route", f"{self.prefix}{pattern!s}"), self._method, *more))
+        labels = ("route", self.prefix + str(pattern)), self._method
+        self.call.rename(labels + more)
 
     def enter_mount(self, pattern: object) -> None:
         """Add a prefix to the route. The mount names the request unless the mounted application does."""

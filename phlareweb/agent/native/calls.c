@@ -36,7 +36,9 @@ static struct call *current_call(void) {
 
 static uint64_t id_of(const struct call *call) { return call ? call->head.identity.id : 0; }
 
+/* Setting a variable copies a part of the context, so it is avoided if the value is the same. */
 static void set_current_call(struct call *call) {
+    if (current_call() == call) return;
     PyObject *token = python.set_variable(call_variable.key, call ? (PyObject *)call : Py_None);
     if (token) Py_DECREF(token);
     else PyErr_Clear();
@@ -69,6 +71,7 @@ PyObject *begin_call(PyObject *pairs) {
     if (!call) return NULL;
     call->pairs = Py_NewRef(pairs);
     call->outer_pairs = PyTuple_New(0);
+    call->state = Py_NewRef(Py_None);
     call->process_id = process_id;
     call->head.identity.id = ++last_id;
     python.get_variable(labels_variable.key, NULL, &call->head.block);
@@ -173,8 +176,8 @@ static PyObject *call_end(struct call *call, PyObject *Py_UNUSED(arguments)) {
         call->head.identity.id = 0;
         log_unlock();
     }
+    /* Without a parent, the ended call stays in the context, where it has the same effect as no call. */
     if (is_current && id_of(call->parent)) switch_to(call->parent);
-    else if (is_current) set_current_call(NULL);
     /* Otherwise a task that starts its successor would build an endless chain. */
     if (is_current || !id_of(call->parent)) Py_CLEAR(call->parent);
     return Py_NewRef(Py_None);
@@ -219,7 +222,7 @@ static PyMemberDef members[] = {
     MEMBER(pairs, T_OBJECT, READONLY),
     MEMBER(outer_pairs, T_OBJECT, READONLY),
     MEMBER(has_ended, T_BOOL, READONLY),
-    MEMBER(state, T_OBJECT, 0),
+    MEMBER(state, T_OBJECT_EX, 0), /* the only type for which the interpreter has a fast path */
     {0},
 };
 
