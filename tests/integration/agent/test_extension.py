@@ -128,6 +128,15 @@ def test_a_killed_process_loses_neither_calls_nor_samples(receiver: ProfileRecei
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, 30, "the last samples arrive")
 
 
+def test_an_ended_call_gets_no_later_work(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("recorded.py", "consecutive_calls")
+    wait_for(lambda: receiver.total("calls") == 2, 30, "the calls arrive")
+
+    assert receiver.cpu_seconds("between_calls") > 0.1
+    assert receiver.cpu_seconds(task="second") > 0.1
+    assert receiver.cpu_seconds(task="first") < 0.05
+
+
 def test_a_killed_uploader_is_replaced(receiver: ProfileReceiver, sanitized: list[str]) -> None:
     command = [*receiver.phlare_run(), *sanitized, sys.executable, "recorded.py", "serve_until_input"]
     with subprocess.Popen(command, cwd=PROGRAMS, env=environment(), stdin=subprocess.PIPE) as program:

@@ -121,6 +121,18 @@ def killed():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+def between_calls():
+    compute(0.2)
+
+
+def consecutive_calls():
+    with agent.call("first"):
+        pass
+    between_calls()
+    with agent.call("second"):
+        compute(0.2)
+
+
 def serve_until_input():
     reader = threading.Thread(target=sys.stdin.read)
     reader.start()
