@@ -53,7 +53,7 @@ MANY = 20
 SEVERAL = MANY // 3
 #: An hourly block of this size is a *slice*, unless its job wrote at least half of ``SLICES_BYTES``.
 LARGE_BYTES = 24 << 20
-#: Slices join a job once they and the job's other sources have this size.
+#: Slices join a job once they and the job's other sources have this size, or once their hour has passed.
 SLICES_BYTES = 160 << 20
 #: How long hourly blocks are left alone after their day ends, because most queries cover the last few days.
 HOURS_STAY_NS = 2 * NS_PER_DAY
@@ -256,7 +256,8 @@ def _sources(
     if level == 2:
         done, slices = _by_size(done)
         chosen += _joining(done, size_bytes, job_bytes)
-        if SLICES_BYTES <= _size(chosen + slices) <= job_bytes and len(chosen + slices) <= MAX_SOURCES:
+        are_due = _size(chosen + slices) >= SLICES_BYTES or (is_passed and len(slices) > 1)
+        if are_due and _size(chosen + slices) <= job_bytes and len(chosen + slices) <= MAX_SOURCES:
             chosen += slices
     else:
         chosen += _joining(done, size_bytes, job_bytes)

@@ -206,7 +206,10 @@ def test_the_last_blocks_of_a_busy_hour_are_compacted_once_the_next_hour_has_blo
     last = [block("a", 1, 9.98, 9.99, LARGE_BYTES // 4), block("b", 1, 9.99, 10.01, LARGE_BYTES // 4)]
     bounds = PlanLimits(NS_PER_HOUR, 1 << 30, 5)
     assert planned(last, 10.1, bounds=bounds) == []
-    assert planned([*last, block("next", 1, 10.01, 10.02)], 10.1, bounds=bounds) == ["2: a b"]
+    last.append(block("next", 1, 10.01, 10.02))
+    slices = [replace(block(f"s{job}", 2, 9, 9.5, 46 * MIB), committed_ms=job) for job in range(2)]
+    assert planned(last + slices[:1], 10.1, bounds=bounds) == ["2: a b"]
+    assert planned(last + slices, 10.1, bounds=bounds) == ["2: a b s0 s1"]
 
 
 def test_slices_of_a_busy_hour_are_merged_once() -> None:
