@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from ingest.profiles.stacks.call_sites import GO_PACKAGES
-
 #: URL patterns of file pages, keyed by a substring of the host name. They are appended to the repository URL.
 _HOSTS: Final = {
     "github": "/blob/{revision}/{path}#L{line}",
@@ -29,6 +27,12 @@ _COMMIT: Final = re.compile(r"HEAD|[0-9a-f]{7,64}", re.ASCII)
 #: Common checkout folders in container images, used if no folder is configured.
 _USUAL_FOLDERS: Final = ("/usr/src/app", "/workspace", "/app", "/code")
 
+#: The top-level folders of Go's standard library. Its paths start with one in a build with ``-trimpath``.
+GO_PACKAGES: Final = (
+    "archive|bufio|builtin|bytes|cmp|compress|container|context|crypto|database|debug|embed|encoding|errors|expvar|flag|"
+    "fmt|go|hash|html|image|index|internal|io|iter|log|maps|math|mime|net|os|path|plugin|reflect|regexp|runtime|slices|"
+    "sort|strconv|strings|structs|sync|syscall|testing|text|time|unicode|unique|unsafe|weak"
+)
 #: Paths of installed packages and standard libraries.
 _LIBRARY: Final = re.compile(
     rf"""(?:^|/)(?:(?:site|dist)-packages|node_modules|gems|\.cargo|\.rustup)/

@@ -8,14 +8,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.profiles.source_links import GO_PACKAGES
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
-#: The top-level folders of Go's standard library. Its paths start with one in a build with ``-trimpath``.
-GO_PACKAGES: Final = (
-    "archive|bufio|builtin|bytes|cmp|compress|container|context|crypto|database|debug|embed|encoding|errors|expvar|flag|"
-    "fmt|go|hash|html|image|index|internal|io|iter|log|maps|math|mime|net|os|path|plugin|reflect|regexp|runtime|slices|"
-    "sort|strconv|strings|structs|sync|syscall|testing|text|time|unicode|unique|unsafe|weak"
-)
 #: Files of standard libraries, of installed packages and of the profiler, in Python, Node.js, Go, Ruby and Rust.
 _LIBRARY_FILE: Final = re.compile(
     r"^<|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
