@@ -120,10 +120,15 @@ class QueryFanout:
         """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
-        replies = self._query_ingesters(reading, request.shared_by(len(reading.ingesters)))
+        # As in ``_digests``, ingesters skip their copies of compacted blocks unless the bucket fails.
+        superseded = self._catalogue.superseded(request.tenant, *request.scan_range)
+        current = msgspec.structs.replace(request, superseded=list(superseded))
+        replies = self._query_ingesters(reading, current.shared_by(len(reading.ingesters)))
         if blocks := _not_in(replies, self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)):
             self._check_blocks(len(blocks))
             replies |= self._query_bucket(reading, request, blocks)
+        if superseded and reading.lacks_bucket:
+            replies |= self._send(reading, dict.fromkeys(reading.ingesters, request))
         return FanoutResult(tuple(replies.values()), reading.report(), 0)
 
     def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:

@@ -8,11 +8,12 @@ from collections.abc import Callable
 import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET
 from ingest.querier.types import MissingSource
-from ingest.reading.messages import ReadOp
+from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.parts.deletions import Deletion
-from tests.support.reading.compacting_cluster import OWNERS, CompactingCluster, profile
+from tests.support.reading.compacting_cluster import OWNERS, TENANT, CompactingCluster, profile
 
 HOUR = 1000  #: any unit will do
 DAY = 24 * HOUR
@@ -125,3 +126,16 @@ def test_profiles_count_once_under_any_uploads_evictions_and_compactions(seed: i
     counted, gathered = chance.cluster.read(0, DAY, rotation=seed)
     assert counted == {f"p{number}": 1 for number in chance.stored}
     assert gathered.sources.complete
+
+
+@pytest.mark.parametrize("unavailable", [(), (BUCKET,)])
+def test_label_listings_use_replaced_blocks_only_if_the_bucket_fails(unavailable: tuple[str, ...]) -> None:
+    cluster = CompactingCluster(unavailable=unavailable)
+    for owner in OWNERS:
+        cluster.store(owner, profile(1, 10))
+        cluster.upload(owner)
+    cluster.compact(set(cluster.kept), 100)
+    request = ReadRequest(ReadOp.LABEL_VALUES, TENANT, "[]", 0, 100, labels=["service_name"])
+    replies = QueryFanout(cluster, cluster, cluster, 1.0, max_blocks=10).metadata(request).replies
+    assert {value for reply in replies for value in reply.strings} == {"service-0"}
+    assert {part for reply in replies for part in reply.whole} == (cluster.replaced if unavailable else cluster.kept)
