@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
 from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
+
+T = TypeVar("T")
 
 #: A predicate that takes the sources that have not responded, and returns whether the remaining sources have every
 #: acknowledged write.
@@ -143,3 +145,15 @@ class Catalogue(Protocol):
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
         """Return the totals of the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
+
+
+class PairRunner(Protocol):
+    """Runs two independent reads, possibly at the same time."""
+
+    def __call__(self, first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]:
+        """Return both results. If both reads fail, the first one's exception is raised."""
+
+
+def in_turn(first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]:
+    """Implement :class:`PairRunner` on the calling thread."""
+    return first(), second()

@@ -39,7 +39,7 @@ from ingest.querier.points import (
     merge_integrals,
     merge_points,
 )
-from ingest.querier.ports import Catalogue, DeletionsOf
+from ingest.querier.ports import Catalogue, DeletionsOf, PairRunner, in_turn
 from ingest.querier.rollups import ROLLUPS
 from ingest.querier.stats import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
 from ingest.querier.step_series import gauge_series, sum_series
@@ -97,12 +97,14 @@ class Querier:
         limits_of: Callable[[str], Limits],
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
+        both: PairRunner = in_turn,
     ) -> None:
         """Create the querier.
 
         ``names`` is the symbol lookup that resolves native addresses to function names. Without a lookup, native frames
         that were not symbolized at ingestion are shown as addresses.
         """
+        self.both = both  #: for callers too, such as those that read both sides of a comparison
         self._names = names
         self._fanout = fanout
         self._limits_of = limits_of
@@ -225,7 +227,7 @@ class Querier:
         function's share is ignored if it is below ``smallest_change``. Whole profiles are compared, regardless of
         sample filters. Memory in use is also compared per process, in bytes. With ``by_shares``, only shares count.
         """
-        before, after = self._side(left), self._side(right)
+        before, after = self.both(lambda: self._side(left), lambda: self._side(right))
         compared = compare(before.value, after.value, smallest_change, by_shares)
         result = QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
         return result if by_shares else with_memory_change(self, left, right, result)

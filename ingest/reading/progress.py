@@ -36,8 +36,8 @@ class Progress:
             self._report(self._read, self._blocks)
 
 
-_no_progress = Progress(lambda read, blocks: None, 0, lambda: 0)
-_progress: ContextVar[Progress] = ContextVar("progress", default=_no_progress)
+NO_PROGRESS = Progress(lambda read, blocks: None, 0, lambda: 0)
+_progress: ContextVar[Progress] = ContextVar("progress", default=NO_PROGRESS)
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 import numpy as np
@@ -74,7 +74,7 @@ class CallComparer:
         self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
         numbers = {one: at for at, one in enumerate(self._handlers)}
         self._column: dict[Handler | None, int] = {one: numbers[one._replace(**self._ignored)] for one in self._known}
-        self._sides = [self._side(*both) for both in zip(selections, counted, strict=True)]
+        self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
 
     def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
         """Judge each route and task."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final, Protocol
 
 import numpy as np
@@ -78,11 +79,9 @@ class PerCallComparer:
 
     def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""
-        counted = []
-        for sel in sides:
-            counted.append(self._counted(sel, log))
-            if counted[-1].source is CallSource.NONE:
-                return counted[-1].problem
+        counted = self._querier.both(*(partial(self._counted, sel, log) for sel in sides))
+        if (without := next((one for one in counted if one.source is CallSource.NONE), None)) is not None:
+            return without.problem
         return CallComparer(self._querier, self._counts, log, sides, counted)
 
     def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from typing import TypeVar
 
 from ingest.querier.tenants import together
@@ -11,16 +12,18 @@ T = TypeVar("T")
 
 
 class QueryLog:
-    """Records which sources some queries read, and which were missing."""
+    """Records which sources some queries read, and which were missing. Thread-safe."""
 
     def __init__(self) -> None:
         self._sources = SourceReport()
         self._profiles = 0
+        self._lock = threading.Lock()
 
     def value(self, result: QueryResult[T]) -> T:
         """Record a result and return its value."""
-        self._sources = together([self._sources, result.sources])
-        self._profiles = max(self._profiles, result.profiles)
+        with self._lock:
+            self._sources = together([self._sources, result.sources])
+            self._profiles = max(self._profiles, result.profiles)
         return result.value
 
     def result(self, value: T) -> QueryResult[T]:

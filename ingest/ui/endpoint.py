@@ -8,7 +8,7 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.performance.line_queries import read_breakdown, read_exemplars
+from ingest.performance.line_queries import CallBreakdown, read_breakdown, read_exemplars
 from ingest.performance.line_table import LineCosts, SourceIndex
 from ingest.performance.reader import narrowed
 from ingest.performance.stack_costs import CostKind, StackCost, stack_costs
@@ -103,12 +103,15 @@ def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> 
 def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
 ) -> dict[str, Any]:
-    now = read_breakdown(scope.page.reader, sel, stats)
-    old = read_breakdown(scope.page.reader, before, earlier).costs if before else []
+    reader = scope.page.reader
+    now, old = reader.querier.both(
+        lambda: read_breakdown(reader, sel, stats),
+        lambda: read_breakdown(reader, before, earlier) if before else CallBreakdown(0, []),
+    )
     titles = scope.release or "Per call", scope.baseline
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
-    return {"table": table.of(now.costs, old), "table_calls": now.calls, "driver_cpu": driver_cpu}
+    return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
 
 
 def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallStats) -> dict[str, Any]:

@@ -29,6 +29,7 @@ from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
 from ingest.adapters.cluster.ring_view import RingView
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
+from ingest.adapters.read_path.query_pairs import at_once
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker, IngesterWorker
 from ingest.adapters.read_path.write_times import WriteTimes
@@ -301,7 +302,7 @@ def _build_querier() -> Querier:
         get_catalogue().deletions,
         RollupQuerier(OrmRollups(), blocks_bucket(), config.rollup_labels),
     )
-    return Querier(gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names())
+    return Querier(gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names(), at_once)
 
 
 def get_history() -> History:

@@ -51,6 +51,11 @@ def in_background(max_pause_seconds: float) -> Iterator[BackgroundReads]:
         _background.reset(token)
 
 
+def is_in_background() -> bool:
+    """Return whether this thread's queries have a low priority."""
+    return _background.get() is not None
+
+
 def apply_priority(line: PinnedConnection) -> list[Command]:
     """Pause a background read if necessary. Return the commands to send with the read. Raises redis.RedisError."""
     if (reads := _background.get()) is None:

@@ -94,7 +94,10 @@ def read_call_stats(
         found = log.value(totals_by_type(querier, sel, wanted, step, group_by, by_leaf)) if wanted else []
         return [found[wanted.index(one)] if one in wanted else Totals.together(()) for one in kinds]
 
-    columns = read(CALLS, CALL_DURATION, sel.profile_type or CPU_TIME, QUERIES, QUERY_DURATION, FAILURES)
+    columns, (bucket_calls, bucket_sums) = querier.both(
+        lambda: read(CALLS, CALL_DURATION, sel.profile_type or CPU_TIME, QUERIES, QUERY_DURATION, FAILURES),
+        lambda: read(BUCKET_CALLS, BUCKET_DURATION, by_leaf=True),
+    )
     counted = {handler_of(dict(labels)) for labels in columns[0].groups}
 
     def key_of(labels: Labels) -> tuple[tuple[str, ...], Handler | None]:
@@ -107,7 +110,6 @@ def read_call_stats(
         for group, step, total in zip(totals.group.tolist(), totals.step.tolist(), totals.total.tolist(), strict=True):
             values, handler = keys[group]
             summed[StatsKey(values, handler, step)] += total
-    bucket_calls, bucket_sums = read(BUCKET_CALLS, BUCKET_DURATION, by_leaf=True)
     histograms = histograms_of(bucket_calls, bucket_sums, key_of)
     found = {}
     for key in dict.fromkeys(key for summed in sums for key in summed):

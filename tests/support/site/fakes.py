@@ -30,6 +30,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.truncation import truncate_nodes
+from ingest.querier.ports import in_turn
 from ingest.querier.totals import Totals
 from ingest.querier.types import (
     DataStats,
@@ -245,6 +246,7 @@ class MemoryQuerier:
     sources: SourceReport = field(default_factory=lambda: SourceReport(("ingester-1",)))
     error: Exception | None = None
     queries: list[tuple[object, ...]] = field(default_factory=list)
+    both = staticmethod(in_turn)
 
     def costs(self, selection: Selection, choice: object) -> QueryResult[tuple[()]]:
         """Return no costs: tests of costs use the real querier."""
