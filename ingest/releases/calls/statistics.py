@@ -94,7 +94,7 @@ def read_call_stats(
         found = log.value(totals_by_type(querier, sel, wanted, step, group_by, by_leaf)) if wanted else []
         return [found[wanted.index(one)] if one in wanted else Totals.together(()) for one in kinds]
 
-    columns, (bucket_calls, bucket_sums) = querier.both(
+    columns, buckets = querier.both(
         lambda: read(CALLS, CALL_DURATION, sel.profile_type or CPU_TIME, QUERIES, QUERY_DURATION, FAILURES),
         lambda: read(BUCKET_CALLS, BUCKET_DURATION, by_leaf=True),
     )
@@ -110,7 +110,7 @@ def read_call_stats(
         for group, step, total in zip(totals.group.tolist(), totals.step.tolist(), totals.total.tolist(), strict=True):
             values, handler = keys[group]
             summed[StatsKey(values, handler, step)] += total
-    histograms = histograms_of(bucket_calls, bucket_sums, key_of)
+    histograms = histograms_of(buckets[0], buckets[1], key_of)
     found = {}
     for key in dict.fromkeys(key for summed in sums for key in summed):
         calls, duration_ns, cpu_ns, queries, sql_ns, failures = (summed[key] for summed in sums)
