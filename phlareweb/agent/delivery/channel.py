@@ -192,7 +192,9 @@ class Channel:
         if time.monotonic() < self._next_spawn:
             return
         try:
-            child = protocol.spawn_uploader(self._uploader.address)
+            # A daemon's first fork can outlive `phlare run`, whose caller may be reading stderr until its end.
+            is_quiet = self._uploader.is_launched and _getpid() != self._origin_pid
+            child = protocol.spawn_uploader(self._uploader.address, is_quiet=is_quiet)
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise

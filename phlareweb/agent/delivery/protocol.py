@@ -150,8 +150,8 @@ def _credentials(connection: _socket.socket) -> tuple[int, ...]:
     )
 
 
-def spawn_uploader(address: str, *arguments: str) -> int:
-    """Start an uploader at ``address``.
+def spawn_uploader(address: str, *arguments: str, is_quiet: bool = False) -> int:
+    """Start an uploader at ``address``. It inherits stderr, unless it ``is_quiet``.
 
     Return the pid of an intermediate child, which exits once the uploader is detached. The address accepts connections
     when this function returns. Raises OSError; the error is EADDRINUSE if another process has already started an
@@ -168,6 +168,7 @@ def spawn_uploader(address: str, *arguments: str) -> int:
         script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "uploader_main.py")
         python = _interpreter()
         actions = [(os.POSIX_SPAWN_DUP2, listener.fileno(), 0), (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
+        actions += [(os.POSIX_SPAWN_DUP2, 1, 2)] * is_quiet
         command = [python, *options, script, *arguments]
         # Until the uploader has its own session, it would also receive the program's Ctrl-C.
         return os.posix_spawn(python, command, os.environ, file_actions=actions, setsigmask=_BLOCKED_SIGNALS)

@@ -225,6 +225,27 @@ job(0.3)
     wait_for(lambda: receiver.cpu_seconds("job") > 0.2, 120, "the daemon's work arrives")
 
 
+def test_a_daemon_that_starts_after_the_run_has_ended_does_not_keep_stderr_open(receiver: ProfileReceiver) -> None:
+    code = """
+import ctypes
+ctypes.pythonapi.PyOS_BeforeFork()
+if ctypes.PyDLL(None).fork(): ctypes.pythonapi.PyOS_AfterFork_Parent(); sys.exit()
+ctypes.PyDLL(None).getchar()  # delays the profiler's fork hook, as a crowded machine can
+ctypes.pythonapi.PyOS_AfterFork_Child()
+for descriptor in (1, 2): os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
+sys.stdin.read()
+job(0.3)
+"""
+    pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE, "bufsize": 0}
+    with subprocess.Popen([*phlare_run(receiver.url), *python(code)], env=environment(), **pipes) as process:
+        assert process.wait(120) == 0
+        process.stdin.write(b"x")
+        os.set_blocking(process.stderr.fileno(), False)
+        wait_for(lambda: process.stderr.read() == b"", 30, "stderr ends")
+
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, 120, "the daemon's work arrives")
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user")
 def test_a_fork_that_drops_its_privileges_is_still_profiled(receiver: ProfileReceiver) -> None:
     receiver.profile(python("if os.fork() == 0: os.setuid(65534); job(0.3); os._exit(0)\nos.wait()"))
