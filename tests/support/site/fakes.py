@@ -252,6 +252,10 @@ class MemoryQuerier:
         """Return no costs: tests of costs use the real querier."""
         return QueryResult((), self.sources, 0)
 
+    def periods(self, selection: Selection, group_by: object) -> QueryResult[dict[object, tuple[int, int]]]:
+        """Return no periods, because the rows have no durations."""
+        return QueryResult({}, self.sources, 0)
+
     def profile_types(
         self, tenants: tuple[str, ...], start_ms: int, end_ms: int
     ) -> QueryResult[tuple[ProfileType, ...]]:
