@@ -256,7 +256,8 @@ def _sources(
     if level == 2:
         done, slices = _by_size(done)
         chosen += _joining(done, size_bytes, job_bytes)
-        are_due = _size(chosen + slices) >= SLICES_BYTES or (is_passed and len(slices) > 1)
+        jobs = {block.committed_ms for block in slices}
+        are_due = _size(chosen + slices) >= SLICES_BYTES or (is_passed and len(jobs) > 1)
         if are_due and _size(chosen + slices) <= job_bytes and len(chosen + slices) <= MAX_SOURCES:
             chosen += slices
     else:

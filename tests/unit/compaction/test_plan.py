@@ -212,6 +212,12 @@ def test_the_last_blocks_of_a_busy_hour_are_compacted_once_the_next_hour_has_blo
     assert planned(last + slices, 10.1, bounds=bounds) == ["2: a b s0 s1"]
 
 
+def test_a_late_block_does_not_rewrite_an_hour_that_one_job_wrote() -> None:
+    hour = [replace(block(name, 2, 9, 9.9, 30 * MIB), committed_ms=1) for name in "ab"]
+    blocks = [*hour, block("late", 1, 9.3, 9.4), block("next", 2, 10, 10.9)]
+    assert planned(blocks, 12, bounds=PlanLimits(NS_PER_HOUR, 1 << 30, 5)) == ["2: late"]
+
+
 def test_slices_of_a_busy_hour_are_merged_once() -> None:
     fresh = [block(str(number), 1, 9.5, 9.6, 8 * MIB) for number in range(SEVERAL)]
     slices = [replace(block(f"s{job}", 2, 9, 9.5, 46 * MIB), committed_ms=job) for job in range(3)]
