@@ -131,7 +131,7 @@ def with_labels(*sets: tuple[str, str]) -> bytes:
 def test_unusual_sample_labels_are_stored_as_on_the_slow_path(sets, request) -> None:
     data = Profile([Sample(FRAMES, (1 + at,), labels) for at, labels in enumerate(sets)]).encode()
     is_fast = assert_same_as_the_long_way(data, SERIES)
-    assert is_fast or request.node.callspec.id not in ("unsorted", "empty")
+    assert is_fast == (request.node.callspec.id in ("unsorted", "repeated", "empty", "sender's", "invalid"))
 
 
 def test_the_id_of_a_labelled_profile_depends_on_its_labels_but_not_on_their_order() -> None:
