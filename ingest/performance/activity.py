@@ -5,7 +5,6 @@ Rates are averages over that period, so that a service that has just started doe
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
@@ -14,9 +13,8 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
 
-from ingest.performance.reader import PageReader, including, narrowed
+from ingest.performance.reader import PageReader, including
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
 from ingest.releases.calls.steps import SHORT_PERIOD_MS
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
@@ -131,10 +129,10 @@ def read_short_periods(
     if not short or sel.is_gauge:
         return {}
     starts, ends = zip(*short.values(), strict=True)
-    sel = narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(short)))))
-    sel = replace(sel, start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
+    sel = replace(including(sel, short), start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
     found = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
-    return {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in found.items()}
+    periods = {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in found.items()}
+    return {name: periods[name] for name in short.keys() & periods.keys()}
 
 
 def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[ReleasePeriod]:

@@ -17,10 +17,10 @@ CALLS_PER_SECOND, CORES = 2, 0.04
 ROUTE = (("route", "/cart"),)
 
 
-def uploading(*lengths_s: float) -> Traffic:
+def uploading(*lengths_s: float, after_ms: int = 1_700, pod: str = "a") -> Traffic:
     """Return a process under constant load whose successive profiles have these lengths."""
     traffic = Traffic()
-    time_ns = (traffic.start_ms + 1_700) * 10**6
+    time_ns = (traffic.start_ms + after_ms) * 10**6
     for length_s in lengths_s:
         for name, kind, per_second in (
             ("process_cpu", ("cpu", "nanoseconds"), CORES * 1e9),
@@ -29,7 +29,7 @@ def uploading(*lengths_s: float) -> Traffic:
             sample = Sample((("cart", "views.py", 1),), (round(per_second * length_s),), ROUTE)
             period_type = ("", "") if name == "calls" else kind
             profile = Profile([sample], (kind,), period_type, 0, time_ns, round(length_s * 1e9))
-            traffic.profiles.append(((("__name__", name), ("service_name", "shop")), profile.encode()))
+            traffic.profiles.append(((("__name__", name), ("pod", pod), ("service_name", "shop")), profile.encode()))
         time_ns += round(length_s * 1e9)
     return traffic
 
@@ -56,3 +56,18 @@ def test_pages_and_the_table_of_calls_show_the_true_rates(
 
     assert (service.calls_per_second, service.cores) == pytest.approx((CALLS_PER_SECOND, CORES))
     assert row.per_second == pytest.approx(CALLS_PER_SECOND)
+
+
+def test_rates_of_overlapping_pods_include_the_idle_time_between_them() -> None:
+    traffic = uploading(10, 10, 2.5)  # from 1.7 s to 24.2 s
+    traffic.profiles += uploading(3, 10, after_ms=6_100, pod="b").profiles
+    traffic.profiles += uploading(10, 4.5, after_ms=67_200, pod="c").profiles  # until 81.7 s
+    (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', (-1800, 1800))
+    reader, untyped = PageReader(querier, ""), replace(sel, profile_type=None)
+
+    [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
+    [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
+
+    pods = (22.5 + 13 + 14.5) / 80  # running at a time, on average
+    assert (service.calls_per_second, service.cores) == pytest.approx((pods * CALLS_PER_SECOND, pods * CORES))
+    assert row.per_second == pytest.approx(pods * CALLS_PER_SECOND)
