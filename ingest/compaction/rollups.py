@@ -10,26 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Protocol
 
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component
-from ingest.storage.rollups.calls import write_calls
-from ingest.storage.rollups.costs import write_costs
-from ingest.storage.rollups.flamegraphs import write_flamegraphs
-from ingest.storage.rollups.functions import write_functions
-from ingest.storage.rollups.schema import CALLS_1H, COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.write_options import has_gauges
-
-_WRITERS: Final = {
-    FUNCTIONS_1H: write_functions,
-    FLAMEGRAPHS_1H: write_flamegraphs,
-    COSTS: write_costs,
-    CALLS_1H: write_calls,
-}
+from ingest.storage.rollups.writer import write_rollup
 
 
 def rollups_folder(tenant: str) -> str:
@@ -63,9 +52,7 @@ class RollupBuilder:
         """
         for block in blocks:
             merged = Block.open(folder / block.ulid)
-            paths = {name: folder / f"{block.ulid}.{name}" for name in _WRITERS}
-            for name, write in _WRITERS.items():
-                write(merged, self._labels, paths[name])
+            paths = write_rollup(merged, self._labels, folder)
             with_gauges = has_gauges(merged)
             merged.forget()
             prefix = rollups_folder(block.tenant)

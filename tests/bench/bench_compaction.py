@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -22,8 +23,8 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
-from ingest.storage.rollups.flamegraphs import write_flamegraphs
-from ingest.storage.rollups.functions import write_functions
+from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import NS_PER_HOUR
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids
@@ -95,20 +96,18 @@ def bench_compaction(folder: Path) -> None:
     after = peak_kib()
     show("compaction: most memory of the process", after / 1024, "MiB", "<= 512")
     show("compaction: most memory before it began", before / 1024, "MiB")
-    bench_rollups([Block.open(folder / one.ulid) for one in outputs], folder / "functions")
+    bench_rollups([Block.open(folder / one.ulid) for one in outputs], folder)
 
 
-def bench_rollups(blocks: Sequence[Block], path: Path) -> None:
-    """Measure both kinds of roll-up of the blocks: totals by function, and flame graphs."""
+def bench_rollups(blocks: Sequence[Block], folder: Path) -> None:
+    """Measure the roll-ups of the blocks, and the size of their two largest files."""
     samples, block_bytes = sum(block.sample_count for block in blocks), sum(block.size_bytes for block in blocks)
-    for name, write in (("sums by function", write_functions), ("flame graphs by hour", write_flamegraphs)):
-        size_bytes, start = 0, time.perf_counter()
-        for block in blocks:
-            write(block, ["version"], path)
-            size_bytes += path.stat().st_size
-        seconds = time.perf_counter() - start
-        show(f"{name}: samples of the blocks", samples / seconds / 1e6, "million/s")
-        show(f"{name}: bytes / bytes of the blocks", size_bytes / block_bytes, "", "<= 0.1")
+    sizes, start = Counter(), time.perf_counter()
+    for block in blocks:
+        sizes.update({name: path.stat().st_size for name, path in write_rollup(block, ["version"], folder).items()})
+    show("roll-ups: samples of the blocks", samples / (time.perf_counter() - start) / 1e6, "million/s")
+    for title, name in (("sums by function", FUNCTIONS_1H), ("flame graphs by hour", FLAMEGRAPHS_1H)):
+        show(f"{title}: bytes / bytes of the blocks", sizes[name] / block_bytes, "", "<= 0.1")
     show("roll-ups: most memory of the process", peak_kib() / 1024, "MiB", "<= 512")
 
 

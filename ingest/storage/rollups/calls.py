@@ -6,7 +6,8 @@ Every total is stored twice: by route or task, and for the whole service. A list
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Any, Final
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
+from numpy.typing import NDArray
 
 from ingest.profiles.calls import BUCKET_CALLS, CALL_LABELS, FAILURES
 from ingest.profiles.coverage import ranges
@@ -30,7 +32,7 @@ from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import group_series
 from ingest.storage.parts.totals import Totals
 from ingest.storage.rollups import schema
-from ingest.storage.rollups.groups import GroupedProfiles, RollupGroup, key_columns
+from ingest.storage.rollups.groups import GroupedProfiles, ProfileBatch, RollupGroup, key_columns
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
@@ -50,19 +52,35 @@ _TYPES: Final = "profile_types"
 _OF_EVERY_ROW: Final = (LABEL_SERVICE_NAME, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE)
 
 
-def write_calls(block: Block, retained: Collection[str], path: Path) -> None:
-    """Write the totals of ``block`` to ``path``. Raises BlockDamagedError, or OSError if the disk fails."""
+@contextmanager
+def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterator[Callable[[ProfileBatch], None]]:
+    """Provide a function that adds a batch to the file."""
     retained = {*retained, *CALL_LABELS, *_OF_EVERY_ROW, "release"}
     profiles = GroupedProfiles(block, retained)
+    has_leaves = np.array([_has_leaves(group) for group in profiles.groups])
     symbols, node_map = tree_by_name(block.symbols())
     leaves = pa.array(["", *function_names(symbols)])
+    leaf_of_node = np.where(node_map, symbols.node_location[node_map] + 1, 0).astype(np.int64)
+    waiting: list[I64] = []
     index = []
+
+    def add(batch: ProfileBatch) -> None:
+        waiting.append(_entries(batch, profiles.groups_of(batch), has_leaves, leaf_of_node))
+        if sum(one.shape[1] for one in waiting) > MAX_ENTRIES:
+            flush()
+
+    def flush() -> None:
+        entries = np.concatenate(waiting, axis=1)
+        waiting.clear()
+        for by_handler in (False, True):
+            for groups, table in _row_groups(profiles.groups, entries, leaves, by_handler):
+                writer.write_table(table, row_group_size=table.num_rows)
+                index.append((by_handler, _has_leaves(groups[0]), groups[0].service, groups[-1].service))
+
     with rollup_file(path, block, schema.CALLS, schema.FLAMEGRAPH_DICTIONARIES, ()) as writer:
-        for entries in _entries(profiles, np.where(node_map, symbols.node_location[node_map] + 1, 0).astype(np.int64)):
-            for by_handler in (False, True):
-                for groups, table in _row_groups(profiles.groups, entries, leaves, by_handler):
-                    writer.write_table(table, row_group_size=table.num_rows)
-                    index.append((by_handler, _has_leaves(groups[0]), groups[0].service, groups[-1].service))
+        yield add
+        if waiting:
+            flush()
         names = {*block.series.label_names(), *(block.label_sets.label_names() if block.label_sets else ())}
         footer = {
             _DROPPED: sorted(names - retained),
@@ -76,26 +94,19 @@ def _has_leaves(group: RollupGroup) -> bool:
     return group.profile_type.startswith(_BY_LEAF)
 
 
-def _entries(profiles: GroupedProfiles, leaf_of_node: I64) -> Iterator[I64]:
-    """Yield batches of five columns: group, hour, leaf, total and number of profiles."""
-    has_leaves = np.array([_has_leaves(group) for group in profiles.groups])
-    waiting: list[I64] = []
-    for group, time_ns, samples in profiles.read():
-        hour, first_hour = time_ns // NS_PER_HOUR, time_ns.min() // NS_PER_HOUR
-        if has_leaves[group].any():
-            row = np.repeat(np.arange(len(group)), np.diff(samples.offsets))
-            group, hour, total, count = group[row], hour[row], samples.value, np.diff(row, prepend=-1)
-            leaf = leaf_of_node[samples.node] * has_leaves[group]
-        else:
-            total, count = np.diff(offsets_of(samples.value)[samples.offsets]), np.ones_like(group)
-            leaf = np.zeros_like(group)
-        waiting.append(np.array(sum_by((group, hour - first_hour, leaf), total, count)))
-        waiting[-1][1] += first_hour
-        if sum(one.shape[1] for one in waiting) > MAX_ENTRIES:
-            yield np.concatenate(waiting, axis=1)
-            waiting = []
-    if waiting:
-        yield np.concatenate(waiting, axis=1)
+def _entries(batch: ProfileBatch, group: I64, has_leaves: NDArray[np.bool_], leaf_of_node: I64) -> I64:
+    """Return five columns: group, hour, leaf, total and number of profiles."""
+    hour, first_hour = batch.time_ns // NS_PER_HOUR, batch.time_ns.min() // NS_PER_HOUR
+    if has_leaves[group].any():
+        row = np.repeat(np.arange(len(group)), np.diff(batch.offsets))
+        group, hour, total, count = group[row], hour[row], batch.value, np.diff(row, prepend=-1)
+        leaf = leaf_of_node[batch.node] * has_leaves[group]
+    else:
+        total, count = np.diff(offsets_of(batch.value)[batch.offsets]), np.ones_like(group)
+        leaf = np.zeros_like(group)
+    entries = np.array(sum_by((group, hour - first_hour, leaf), total, count))
+    entries[1] += first_hour
+    return entries
 
 
 def _row_groups(

@@ -7,7 +7,7 @@ sorted by library.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -39,7 +39,7 @@ _ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller
 _compute: Any = pc
 
 
-def write_costs(block: Block, _retained: Collection[str], path: Path) -> None:
+def write_costs(block: Block, path: Path) -> None:
     """Write the CPU time of ``block`` to ``path``. The service is the only label that is retained.
 
     Raises BlockDamagedError, or OSError if the disk fails.

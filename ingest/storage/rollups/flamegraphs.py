@@ -7,7 +7,8 @@ partial sums are written early: readers add up rows with the same key, as they d
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -21,11 +22,10 @@ from ingest.profiles.stacks.projection import function_names, project_nodes_by_n
 from ingest.profiles.stacks.projection_kernels import keep_ancestors, new_nodes, node_totals, used_in_order
 from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
-from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
-from ingest.storage.rollups.groups import GroupedProfiles, key_columns, sections_of
+from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, key_columns, sections_of
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
@@ -41,19 +41,21 @@ MAX_ENTRIES: Final = 1 << 20
 ROW_GROUP_NODES: Final = {NS_PER_DAY: 1 << 13, NS_PER_HOUR: 1 << 17}
 
 
-def write_flamegraphs(block: Block, retained: Collection[str], path: Path) -> None:
-    """Write the flame graphs of ``block`` to ``path``, grouped by service, profile type and the ``retained`` labels.
+@contextmanager
+def flamegraph_writer(
+    block: Block, groups: list[RollupGroup], gauges: GaugeCells, path: Path
+) -> Iterator[Callable[[I64, ProfileBatch], None]]:
+    """Provide a function that adds a weighted batch to the file, given the index in ``groups`` of each profile."""
+    sums = _Sums(block, groups, gauges)
 
-    Raises BlockDamagedError, or OSError if the disk fails.
-    """
-    profiles = GroupedProfiles(block, retained)
-    sums = _Sums(block, profiles)
+    def add(group: I64, batch: ProfileBatch) -> None:
+        sums.add(group, batch)
+        if sums.entries > MAX_ENTRIES:
+            sums.write(writer)
+
     columns = schema.FLAMEGRAPHS, schema.FLAMEGRAPH_DICTIONARIES, schema.FLAMEGRAPH_STATISTICS
     with rollup_file(path, block, *columns) as writer:
-        for batch in profiles.read(sums.gauges.weighted):
-            sums.add(*batch)
-            if sums.entries > MAX_ENTRIES:
-                sums.write(writer)
+        yield add
         sums.write(writer)
 
 
@@ -82,8 +84,7 @@ class _RowGroup:
 class _Sums:
     """Accumulates the value of each node of the call tree, separately for each hour and group of series."""
 
-    def __init__(self, block: Block, profiles: GroupedProfiles) -> None:
-        groups = profiles.groups
+    def __init__(self, block: Block, groups: list[RollupGroup], gauges: GaugeCells) -> None:
         symbols = block.symbols()
         every = np.ones(symbols.node_count, np.int64)
         # Unsymbolized native frames retain their addresses, so that they can be symbolized when the file is read.
@@ -97,18 +98,18 @@ class _Sums:
         self._first_hour = block.min_time_ns // NS_PER_HOUR
         self._hours = block.max_time_ns // NS_PER_HOUR - self._first_hour + 1
         self._keys = key_columns(groups)
-        self.gauges = GaugeCells(block, groups, profiles.series_group, self._hours)
+        self._gauges = gauges
         self._section = sections_of(groups)
         self._profiles = np.zeros(len(groups) * self._hours, np.int64)
         self._waiting: list[tuple[I64, I64]] = []
         self.entries = 0
 
-    def add(self, group: I64, time_ns: I64, samples: RowGroupSamples) -> None:
-        """Add the rows of a row group, given their roll-up groups, timestamps and samples."""
-        cells = group * self._hours + time_ns // NS_PER_HOUR - self._first_hour
+    def add(self, group: I64, batch: ProfileBatch) -> None:
+        """Add a batch, given the roll-up group of each profile."""
+        cells = group * self._hours + batch.time_ns // NS_PER_HOUR - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)
-        keys = np.repeat(cells, np.diff(samples.offsets)) * len(self._parents) + self._node_map[samples.node]
-        self._waiting.append(_summed(keys, samples.value))
+        keys = np.repeat(cells, np.diff(batch.offsets)) * len(self._parents) + self._node_map[batch.node]
+        self._waiting.append(_summed(keys, batch.value))
         self.entries += len(self._waiting[-1][0])
 
     def write(self, writer: Any) -> None:
@@ -176,7 +177,7 @@ class _Sums:
         lists = (
             np.concatenate([tree.parents for tree in trees]),
             names,
-            np.concatenate([scaled_values(tree.values, self.gauges.factor(*tree.cells)) for tree in trees]),
+            np.concatenate([scaled_values(tree.values, self._gauges.factor(*tree.cells)) for tree in trees]),
         )
         columns = [
             *(key.take(groups) for key in self._keys),
@@ -187,7 +188,7 @@ class _Sums:
                 pa.ListArray.from_arrays(offsets, pa.array(flat), type=schema.FLAMEGRAPHS.field(name).type)
                 for name, flat in zip(schema.TREES, lists, strict=True)
             ),
-            *self.gauges.columns([tree.cells for tree in trees]),
+            *self._gauges.columns([tree.cells for tree in trees]),
         ]
         writer.write_table(pa.table(columns, schema=schema.FLAMEGRAPHS), row_group_size=len(trees))
         group.trees, group.nodes = [], 0

@@ -10,7 +10,8 @@ filter, because the filter would be one more object to fetch per block.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,7 +26,7 @@ from ingest.storage.parts.function_kernels import COLUMNS, function_sums, outerm
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
-from ingest.storage.rollups.groups import GroupedProfiles, RollupGroup, key_columns
+from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, key_columns
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
@@ -34,20 +35,22 @@ MAX_ENTRIES: Final = 1 << 20
 ROW_GROUP_ROWS: Final = 1 << 14
 
 
-def write_functions(block: Block, retained: Collection[str], path: Path) -> None:
-    """Write the function sums of ``block`` to ``path``, by service, profile type, hour and the ``retained`` labels.
+@contextmanager
+def function_writer(
+    block: Block, groups: list[RollupGroup], gauges: GaugeCells, path: Path
+) -> Iterator[Callable[[I64, ProfileBatch], None]]:
+    """Provide a function that adds a weighted batch to the file, given the index in ``groups`` of each profile."""
+    sums = _Sums(block, groups, gauges)
 
-    Raises BlockDamagedError, or OSError if the disk fails.
-    """
-    profiles = GroupedProfiles(block, retained)
-    sums = _Sums(profiles.groups, profiles.series_group, block)
+    def add(group: I64, batch: ProfileBatch) -> None:
+        sums.add(group, batch)
+        if sums.entries > MAX_ENTRIES:
+            sums.combine()
+            if sums.entries > MAX_ENTRIES // 2:
+                sums.write(writer)
+
     with rollup_file(path, block, schema.SCHEMA, schema.DICTIONARIES, schema.STATISTICS) as writer:
-        for batch in profiles.read(sums.gauges.weighted):
-            sums.add(*batch)
-            if sums.entries > MAX_ENTRIES:
-                sums.combine()
-                if sums.entries > MAX_ENTRIES // 2:
-                    sums.write(writer)
+        yield add
         sums.combine()
         sums.write(writer)
 
@@ -55,7 +58,7 @@ def write_functions(block: Block, retained: Collection[str], path: Path) -> None
 class _Sums:
     """Accumulates the values of each function, separately for each hour and group of series."""
 
-    def __init__(self, groups: list[RollupGroup], series_group: I64, block: Block) -> None:
+    def __init__(self, block: Block, groups: list[RollupGroup], gauges: GaugeCells) -> None:
         symbols, self._node_map = tree_by_name(block.symbols())
         self._parents, self._names = symbols.node_parent, symbols.node_location
         self._is_outermost = outermost(self._parents, self._names)
@@ -73,16 +76,16 @@ class _Sums:
         self._rank[order] = np.arange(1, len(names) + 1)
         self._texts = pa.array([None, *(names[at] for at in order)], pa.string())
         self._keys = key_columns(groups)
-        self.gauges = GaugeCells(block, groups, series_group, self._hours)
+        self._gauges = gauges
         self._waiting: list[I64] = []
         self.entries = 0
 
-    def add(self, row_group: I64, time_ns: I64, samples: Any) -> None:
-        """Add the rows of a row group, given their roll-up groups, timestamps and samples."""
-        cells = row_group * self._hours + time_ns // NS_PER_HOUR - self._first_hour
-        nodes = self._node_map[samples.node]
+    def add(self, group: I64, batch: ProfileBatch) -> None:
+        """Add a batch, given the roll-up group of each profile."""
+        cells = group * self._hours + batch.time_ns // NS_PER_HOUR - self._first_hour
+        nodes = self._node_map[batch.node]
         found = function_sums(
-            cells, np.argsort(cells, kind="stable"), samples.offsets[:-1], samples.offsets[1:], nodes, samples.value,
+            cells, np.argsort(cells, kind="stable"), batch.offsets[:-1], batch.offsets[1:], nodes, batch.value,
             self._parents, self._names, self._is_outermost, self._functions, *self._scratch,
         )  # fmt: skip
         found[:, 1] = self._rank[found[:, 1]]
@@ -110,7 +113,7 @@ class _Sums:
             cells, place = np.unique(cell, return_inverse=True)
             service, profile_type, labels = (key.take(pa.array(group)) for key in self._keys)
             cell_ranges = [(one, one + 1) for one in cells.tolist()]
-            factor = np.array([self.gauges.factor(*one) for one in cell_ranges])[place]
+            factor = np.array([self._gauges.factor(*one) for one in cell_ranges])[place]
             columns = [
                 service,
                 profile_type,
@@ -119,7 +122,7 @@ class _Sums:
                 pa.array((cell % self._hours + self._first_hour) * NS_PER_HOUR),
                 *(pa.array(scaled_values(column, factor)) for column in (self_value, total_value)),
                 pa.array(profiles),
-                *(column.take(pa.array(place)) for column in self.gauges.columns(cell_ranges)),
+                *(column.take(pa.array(place)) for column in self._gauges.columns(cell_ranges)),
             ]
             writer.write_table(pa.table(columns, schema=schema.SCHEMA), row_group_size=ROW_GROUP_ROWS)
         self._waiting, self.entries = [], 0

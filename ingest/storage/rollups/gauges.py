@@ -12,7 +12,6 @@ profiles, as expected by readers that ignore the weights.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -24,10 +23,9 @@ from ingest.profiles.gauges import distinct_timestamps, hold_ends, with_unmarked
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.reader import Block
-from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import processes, scaled_values, unit_of
 from ingest.storage.rollups import schema
-from ingest.storage.rollups.groups import RollupGroup, sections_of
+from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, sections_of
 from ingest.time_units import NS_PER_HOUR
 
 
@@ -37,15 +35,11 @@ class GaugeCells:
     Cells of other profile types have no entries.
     """
 
-    def __init__(self, block: Block, groups: Sequence[RollupGroup], series_group: I64, hours: int) -> None:
-        """Compute the weights. ``series_group`` has the group number of each series.
-
-        ``hours`` is the number of clock hours that the block's profiles span.
-        """
-        self._hours = hours
+    def __init__(self, block: Block, groups: Sequence[RollupGroup], series_group: I64) -> None:
+        """Compute the weights. ``series_group`` has the group number of each series."""
+        self._hours = hours = block.max_time_ns // NS_PER_HOUR - block.min_time_ns // NS_PER_HOUR + 1
         self._unit_ns = np.zeros(len(groups))  # unit of the weighted samples, per group
         self._totals, self._integrals = np.zeros((2, len(groups) * hours))
-        self._first_rows = np.cumsum([0, *(one.rows for one in block.row_groups().extents)])
         factors: list[tuple[I64, NDArray[np.float64]]] = [(np.zeros(0, np.int64), np.zeros(0))]  # row index, factor
         covered = [(np.zeros(0, np.int64),) * 3]  # cell, start, end
         sections = sections_of(groups)
@@ -74,19 +68,16 @@ class GaugeCells:
         self._row_index, self._factor = row_index[order], factor[order]
         self._covered = union_by_key(*map(np.concatenate, zip(*covered, strict=True)))
 
-    def weighted(self, row_group: int, samples: RowGroupSamples) -> RowGroupSamples:
-        """Return the samples of a row group, with each gauge value multiplied by its hold.
-
-        The hold is the length of time for which the value is valid.
-        """
-        first_row, end_row = self._first_rows[row_group : row_group + 2]
+    def weighted(self, batch: ProfileBatch) -> ProfileBatch:
+        """Return the batch with each gauge value multiplied by its hold, the time for which the value is valid."""
+        first_row, end_row = batch.row_index[0], batch.row_index[-1] + 1
         own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))
         if own.start == own.stop:
-            return samples
+            return batch
         factor = np.ones(end_row - first_row)
         factor[self._row_index[own] - first_row] = self._factor[own]
-        factor = np.repeat(factor, np.diff(samples.offsets))
-        return replace(samples, value=scaled_values(samples.value, factor))
+        factor = np.repeat(factor[batch.row_index - first_row], np.diff(batch.offsets))
+        return batch._replace(value=scaled_values(batch.value, factor))
 
     def factor(self, first: int, end: int) -> float:
         """Return the factor that converts time-weighted sums to the stored values.

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,9 +14,8 @@ from ingest.profiles.labels.labels import (
     label_value,
     with_sample_labels,
 )
-from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.stacks.columns import I64, U32, Labels
 from ingest.storage.block.reader import Block
-from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.grouping import Integers, distinct
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import group_series
@@ -35,11 +33,34 @@ class RollupGroup(NamedTuple):
         return self._replace(labels=tuple([pair for pair in self.labels if pair[0] not in names]))
 
 
+class ProfileBatch(NamedTuple):
+    """The n profiles of one row group. Every sample group counts as a profile."""
+
+    row_index: I64  #: int64[n], ascending; the row of the block that has each profile
+    series: I64
+    label_set: Integers
+    time_ns: I64
+    offsets: I64  #: int64[n + 1], into the two columns of the samples
+    node: U32
+    value: I64
+
+
+def read_batches(block: Block) -> Iterator[ProfileBatch]:
+    """Yield the profiles of each row group that has any."""
+    stored, first_row = block.row_groups(), 0
+    for number, extent in enumerate(stored.extents):
+        rows, samples = stored.rows(number), stored.samples(number, False, False)
+        groups = stored.sample_groups(number, samples)
+        if len(row := groups.rows()):
+            columns = rows.series[row], groups.label_set, rows.time_ns[row], offsets_of(groups.size)
+            yield ProfileBatch(first_row + row, *columns, samples.node, samples.value)
+        first_row += extent.rows
+
+
 class GroupedProfiles:
-    """Reads the profiles of a block with the roll-up group of each. Every sample group counts as a profile."""
+    """Assigns the profiles of a block to roll-up groups."""
 
     def __init__(self, block: Block, retained: Collection[str]) -> None:
-        self._block = block
         series = np.arange(len(block.series))
         names = {*retained, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE}
         senders, self._sender = group_series(block.series, series, names)
@@ -59,17 +80,9 @@ class GroupedProfiles:
         #: The group of each series' samples without labels.
         self.series_group = self._group(series, series * 0)
 
-    def read(
-        self, weighted: Callable[[int, RowGroupSamples], RowGroupSamples] = lambda _, samples: samples
-    ) -> Iterator[tuple[I64, I64, RowGroupSamples]]:
-        """Yield the roll-up groups, timestamps and samples of the profiles in each row group that has any."""
-        stored = self._block.row_groups()
-        for number in range(len(stored.extents)):
-            rows, samples = stored.rows(number), weighted(number, stored.samples(number, False, False))
-            groups = stored.sample_groups(number, samples)
-            if len(row := groups.rows()):
-                group = self._group(rows.series[row], groups.label_set)
-                yield group, rows.time_ns[row], replace(samples, offsets=offsets_of(groups.size))
+    def groups_of(self, batch: ProfileBatch) -> I64:
+        """Return the index in ``groups`` of each profile."""
+        return self._group(batch.series, batch.label_set)
 
     def _key(self, series: I64, label_set: Integers) -> I64:
         return self._sender[series] * self._width + self._label_set[label_set]

@@ -33,10 +33,8 @@ from ingest.storage.merge.bounds import BOUNDS
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts import split_rows
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.calls import write_calls
-from ingest.storage.rollups.flamegraphs import write_flamegraphs
-from ingest.storage.rollups.functions import write_functions
-from ingest.storage.rollups.schema import CALLS_1H
+from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from ingest.verification.check_block import check_block
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
@@ -99,7 +97,7 @@ def compacted(blocks, folder, window_ns=NS_PER_HOUR, with_rules=False, **options
     found = [Block.open(folder / TENANT / meta.ulid) for meta in metas]
     for block in found:
         check_block(block)
-        write_calls(block, ["version"], block.directory / CALLS_1H)
+        write_rollup(block, ["version"], block.directory)
     return found
 
 
@@ -239,14 +237,12 @@ def test_totals_by_release_and_route_come_from_roll_ups(blocks, tmp_path, select
     assert (stored.bucket_reads > 0) == reads_blocks
 
 
-@pytest.mark.parametrize("write", [write_functions, write_flamegraphs])
-def test_roll_ups_count_groups_and_retain_sample_labels(write, tmp_path):
-
+@pytest.mark.parametrize("name", [FUNCTIONS_1H, FLAMEGRAPHS_1H])
+def test_roll_ups_count_groups_and_retain_sample_labels(name, tmp_path):
     tables = []
     for from_ns in (NEVER_NS, 0):
         [block] = compacted([block_of(head_of(uploads(), from_ns), tmp_path)], tmp_path, NS_PER_DAY)
-        write(block, ["version"], tmp_path / "rollup")
-        tables.append(pq.read_table(tmp_path / "rollup").to_pylist())
+        tables.append(pq.read_table(block.directory / name).to_pylist())
     assert tables[0] == tables[1]
 
 

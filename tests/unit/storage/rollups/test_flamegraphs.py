@@ -16,6 +16,8 @@ from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.rollups import flamegraphs
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
+from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
+from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import read_names
 from tests.unit.storage.rollups.test_functions import CPU_TYPE, RETAINED, day_block
@@ -31,9 +33,7 @@ def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def written(block: Block, folder: Path) -> FlameGraphFile:
-    path = folder / "flamegraphs"
-    flamegraphs.write_flamegraphs(block, RETAINED, path)
-    return FlameGraphFile(path)
+    return FlameGraphFile(write_rollup(block, RETAINED, folder)[FLAMEGRAPHS_1H])
 
 
 def of_file(file: FlameGraphFile, cells: list[RollupCell]) -> Sums:

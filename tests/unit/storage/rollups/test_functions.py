@@ -22,7 +22,8 @@ from ingest.storage.merge.compact import compact
 from ingest.storage.rollups import functions
 from ingest.storage.rollups.occurrences import FunctionSearch, read_occurrences
 from ingest.storage.rollups.reader import RollupQuery, read_function
-from ingest.storage.rollups.schema import GAUGES, SCHEMA
+from ingest.storage.rollups.schema import FUNCTIONS_1H, GAUGES, SCHEMA
+from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -100,17 +101,14 @@ def day_block(numbers: Iterable[int], folder: Path) -> Block:
 @pytest.fixture(scope="module")
 def written(day: Block, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The sums of 96 profiles over half a day."""
-    path = tmp_path_factory.mktemp("written") / "functions"
-    functions.write_functions(day, RETAINED, path)
-    return path
+    return write_rollup(day, RETAINED, tmp_path_factory.mktemp("written"))[FUNCTIONS_1H]
 
 
 @settings(max_examples=10, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(numbers=st.lists(st.integers(0, 95), unique=True, min_size=1, max_size=30))
 def test_sums_are_those_of_a_dictionary(numbers: list[int]) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder, "functions")
-        functions.write_functions(day_block(numbers, Path(folder)), RETAINED, path)
+        path = write_rollup(day_block(numbers, Path(folder)), RETAINED, Path(folder))[FUNCTIONS_1H]
         found, rows = read(path)
         assert found == counted(map(group, numbers))
         assert rows == len(found), "each key is there once"
@@ -120,9 +118,7 @@ def test_a_file_that_is_written_in_pieces_has_the_same_sums(
     day: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(functions, "MAX_ENTRIES", 20)
-    path = tmp_path / "functions"
-    functions.write_functions(day, RETAINED, path)
-    found, rows = read(path)
+    found, rows = read(write_rollup(day, RETAINED, tmp_path)[FUNCTIONS_1H])
     assert found == counted(map(group, range(96)))
     assert rows > len(found), "the bound was not reached"
 
