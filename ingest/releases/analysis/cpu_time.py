@@ -31,6 +31,8 @@ _COMMON_DEVIATIONS: Final = 3.0
 #: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
 #: handlers are noisier and weigh less.
 _FULL_VOTE: Final = 0.05
+#: The number of unchanged handlers that suffice to show the machine's speed.
+_LEAST_STEADY: Final = 3
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 _UNDECIDED: Final = (0.4, 0.6)
 #: The number of intervals that each side is divided into to test all handlers together.
@@ -70,12 +72,16 @@ def _clear_signs(left: CallSide, right: CallSide) -> I64:
 
 def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     """Test whether each handler's CPU time per call changed relative to the other handlers."""
-    usual = cpu_ns.sum(axis=0) / calls.sum(axis=0)
+    usual = np.maximum(cpu_ns.sum(axis=0) / calls.sum(axis=0), 1.0)
+    before, after = np.maximum(cpu_ns / calls, 1.0)
+    changes = np.log(after / before)
+    shared = shared_change(changes, cpu_ns[0])
+    weights = _reference_weights(usual, calls.sum(axis=0), changes - shared)
 
     def relative(totals: CallTotals) -> Ratios:
         expected = totals.calls * usual
-        others, others_expected = (one.sum(axis=1, keepdims=True) - one for one in (totals.cpu_ns, expected))
-        has_reference = (others > 0) & (others_expected > 0)
+        others, others_expected = ((one @ weights)[:, None] - one * weights for one in (totals.cpu_ns, expected))
+        has_reference = (others >= 1) & (others_expected >= 1)  # not 0, which a rounding error can exceed
         speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
         return Ratios(totals.cpu_ns * has_reference, expected * speed)
 
@@ -84,13 +90,21 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    before, after = np.maximum(cpu_ns / calls, 1.0)
-    changes = np.log(after / before)
-    shared = shared_change(changes, cpu_ns[0])
     is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
     least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
     significant: I64 = signs * (signs * changes >= least)
     return significant
+
+
+def _reference_weights(usual_ns: F64, calls: F64, own_changes: F64) -> F64:
+    """Return the weight of each handler's CPU time in the estimate of the machine's speed.
+
+    No call weighs more than the median call, because a few long calls would make the estimate noisy. Handlers that
+    seem to have changed are left out, unless too few others remain.
+    """
+    weights: F64 = np.minimum(1.0, np.quantile(usual_ns, 0.5, weights=calls, method="inverted_cdf") / usual_ns)
+    is_steady = np.abs(own_changes) < math.log1p(LEAST_CHANGE)
+    return weights * is_steady if is_steady.sum() >= _LEAST_STEADY else weights
 
 
 def shared_change(changes: F64, cpu_ns: F64) -> float:

@@ -215,3 +215,9 @@ def test_a_rare_expensive_route_does_not_hide_a_new_route() -> None:
     site = [*WIDE, View("GET /admin", 0.2, (Work("admin", 10, 700),))]
     found = verdict(released([*site, View("GET /similar", 1, (Work("similar", 70, 16),))], site))
     assert [(one["name"], one["is_new"]) for one in found["handlers"]] == [("/similar", True)]
+
+
+def test_a_rare_route_of_uneven_cost_does_not_hide_a_slower_route() -> None:
+    sitemap = View("GET /sitemap", 0.2, (Work("sitemap", 10, 100), Work("sitemap", 11, 2000, chance=0.3)))
+    found = verdict(released([*on_machine(WIDE[:1], 1.2), *WIDE[1:], sitemap], [*WIDE, sitemap]))
+    assert [one["name"] for one in found["handlers"]] == ["/a"]
