@@ -1,7 +1,7 @@
 """The overhead of `phlare run`: requests per second of a small FastAPI and a small Django application, with and without
-the profiler. Each has a route that lists a hundred rows of a database, and an empty route, which shows the cost per
-request. pyroscope-io is measured too, with its defaults, in alternating starts. The arguments ``phlare``,
-``pyroscope-io`` and ``ddtrace`` select the profilers.
+the profiler. Each has a route that lists a hundred rows of a database, a page that does so ten times, and an empty
+route, which shows the cost per request. pyroscope-io is measured too, with its defaults, in alternating starts. The
+arguments ``phlare``, ``pyroscope-io`` and ``ddtrace`` select the profilers.
 
 Prints one JSON line per figure. Each server shares one core with its sampler, its uploader and its client. The servers
 swap cores after each short turn, so that other work on the machine slows both. Neither server is ever paused: a
@@ -37,8 +37,8 @@ STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
 #: Warm-up rounds, which are not counted because they still load code. A round is one turn on each core.
 WARMING = 10
 TURN_SECONDS = 0.1
-PATHS = {"list": "/items", "empty": "/items/7"}
-GOALS = {"list": "<= 3", "empty": ""}
+PATHS = {"list": "/items", "page": "/page", "empty": "/items/7"}
+GOALS = {"list": "<= 3", "page": "<= 3", "empty": ""}
 CORES = sorted(os.sched_getaffinity(0))[:2]
 
 DATABASE = """
@@ -70,6 +70,10 @@ def items() -> dict[str, list[Row]]:
     rows = database.execute("SELECT id, name, price FROM item")
     return {"items": [Row(id=id, name=name, price=price) for id, name, price in rows]}
 
+@app.get("/page")
+def page() -> dict[str, list[Row]]:
+    return {"items": [row for _ in range(10) for row in items()["items"]]}
+
 @app.get("/items/{item_id}")
 async def item(item_id: int) -> Item:
     return Item(id=item_id, tags=["a", "b"])
@@ -95,10 +99,11 @@ class Item(models.Model):
     class Meta:
         app_label, db_table = "shop", "item"
 
-def items(_request):
-    return JsonResponse({"items": [{"id": one.id, "name": one.name, "price": one.price} for one in Item.objects.all()]})
+def rows():
+    return [{"id": one.id, "name": one.name, "price": one.price} for one in Item.objects.all()]
 
-urlpatterns.append(path("items", items))
+urlpatterns.append(path("items", lambda _request: JsonResponse({"items": rows()})))
+urlpatterns.append(path("page", lambda _request: JsonResponse({"items": [row for _ in range(10) for row in rows()]})))
 """,
 }
 SERVERS = {
