@@ -3,6 +3,9 @@
 One real worker is recorded and replayed as services of 20 workers, with two deploys that rename pods. The replay runs
 as fast as the server accepts it, so compaction is planned every 30 seconds. All other settings are the defaults. Each
 query is timed once, for a service that was not queried before, and totals are compared with what was sent.
+
+The CPU time includes the last flush and the merges that follow an hour after the data. A second server gets a tenth of
+the workers. It has only two whole services, so both servers then run the same queries for those two, alternately.
 """
 
 from __future__ import annotations
@@ -18,9 +21,10 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from itertools import takewhile
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 import psutil
@@ -39,6 +43,28 @@ _WEEK_SECONDS, _DEPLOYS_PER_WEEK = 7 * 86_400, 35
 
 #: The Unix time in seconds, the worker and the release of one upload.
 Planned = tuple[float, int, int]
+#: The services that are queried in both fleets, and the queries.
+_COMPARED_SERVICES = ("store0", "store1")
+_COMPARED_QUERIES = (
+    "flame graph of a service",
+    "flame graph of a route",
+    "timeline by route",
+    "release comparison",
+    "calls table",
+)
+#: Plans the compaction jobs that are due in three hours. The server's worker runs them.
+_PLAN_LATER = """
+import time
+from ingest.wiring import compaction
+compaction.OrmCompaction.now_ns = lambda _: time.time_ns() + 3 * 3600 * 10**9
+compaction.plan()
+"""
+
+
+class Query(NamedTuple):
+    path: str
+    goal_ms: int
+    parameters: dict[str, object]
 
 
 def continuous(start: int, seconds: int, workers: int) -> Iterator[Planned]:
@@ -59,17 +85,28 @@ class Replay:
     """Pushes a fleet's uploads, and queries them."""
 
     def __init__(self, cluster: Cluster, uploads: Sequence[Upload], start: int, seconds: int) -> None:
-        self._cluster, self._uploads = cluster, uploads
+        self.cluster, self._uploads = cluster, uploads
         self._range = {"from": start * 1000, "until": (start + seconds) * 1000 - 1}
         self._sent: defaultdict[str, Counter[Upload]] = defaultdict(Counter)
         self._queried = 0
         self.statuses: Counter[int] = Counter()
+        self.cpu_seconds: Counter[str] = Counter()  #: by role, without queries
+
+    @contextmanager
+    def counting_cpu(self) -> Iterator[None]:
+        before = server_cpu_seconds(self.cluster)
+        yield
+        self.cpu_seconds += server_cpu_seconds(self.cluster) - before
+
+    @property
+    def cpu_ms_per_upload(self) -> float:
+        return 1e3 * self.cpu_seconds.total() / self.statuses.total()
 
     def push(self, plan: Iterator[Planned]) -> None:
         lock = threading.Lock()
 
         def send(_: int) -> None:
-            connection = http.client.HTTPConnection("127.0.0.1", self._cluster.port, timeout=120)
+            connection = http.client.HTTPConnection("127.0.0.1", self.cluster.port, timeout=120)
             while True:
                 with lock:
                     if (planned := next(plan, None)) is None:
@@ -92,35 +129,57 @@ class Replay:
         labels = {"service_name": service, "pod": f"{service}-{release}-{pod}", "process": str(process)}
         return upload.body(labels | {"version": version, "release": version}, int(seconds * 1e9))
 
-    def time_graphs(self, stage: str) -> None:
-        route = self._route()
-        for name, matcher in (("flame graph of a service", ""), ("flame graph of a route", f',route="{route}"')):
-            service = self._next_service()
-            query = {"query": f'{{service_name="{service}"{matcher}}}', "profile_type": CPU_TIME.id}
-            graph = json.loads(self._timed(f"{name}, {stage}", 300, "/api/v1/flamegraph", **query))
-            sent = self._sent[service].items()
-            expected = sum(count * (one.cpu_ns[route] if matcher else one.cpu_ns.total()) for one, count in sent)
-            show(f"{name}, {stage}: error of the total", abs(int(graph["total"]) - expected), "ns", "<= 0")
-        query = {"query": f'{{service_name="{self._next_service()}"}}', "profile_type": CPU_TIME.id}
-        self._timed(f"timeline by route, {stage}", 300, "/api/v1/timeline", group_by="route", **query)
-        service, sides = self._next_service(), {}
+    def queries(self, service: str) -> dict[str, Query]:
+        selector, route, cpu = f'service_name="{service}"', self._route(), {"profile_type": CPU_TIME.id}
+        whole, page = self._range | {"query": f"{{{selector}}}"}, self._range | {"service": service}
+        of_route, sides = self._range | {"query": f'{{{selector},route="{route}"}}'}, {}
         for side, version in (("left", "1.1"), ("right", "1.2")):
-            sides[f"{side}_query"] = f'{{service_name="{service}",version="{version}"}}'
+            sides[f"{side}_query"] = f'{{{selector},version="{version}"}}'
             sides |= {f"{side}_{name}": value for name, value in self._range.items()}
-        self._timed(f"release comparison, {stage}", 1000, "/api/v1/compare", False, profile_type=CPU_TIME.id, **sides)
-        self._timed(f"service page, {stage}", 1000, "/service", service=self._next_service())
-        for tab in ("releases", "queries", "memory"):
-            self._timed(f"service page, {tab}, {stage}", 1000, "/service", service=self._next_service(), tab=tab)
-        for name, view in (("endpoint page", ""), ("endpoint page, slowest calls", "slow")):
-            self._timed(f"{name}, {stage}", 1000, "/endpoint", service=self._next_service(), route=route, show=view)
+        return {
+            "flame graph of a service": Query("/api/v1/flamegraph", 300, whole | cpu),
+            "flame graph of a route": Query("/api/v1/flamegraph", 300, of_route | cpu),
+            "timeline by route": Query("/api/v1/timeline", 300, whole | cpu | {"group_by": "route"}),
+            "release comparison": Query("/api/v1/compare", 1000, sides | cpu),
+            "service page": Query("/service", 1000, page),
+            **{
+                f"service page, {tab}": Query("/service", 1000, page | {"tab": tab})
+                for tab in ("releases", "queries", "memory")
+            },
+            "endpoint page": Query("/endpoint", 1000, page | {"route": route}),
+            "endpoint page, slowest calls": Query("/endpoint", 1000, page | {"route": route, "show": "slow"}),
+            "calls table": Query("/api/v1/calls", 1000, whole),
+            "list of services": Query("/overview", 1000, self._range),
+        }
 
-    def time_tables(self, stage: str, goal_ms: int) -> None:
-        service = self._next_service()
-        table = self._timed(f"calls table, {stage}", goal_ms, "/api/v1/calls", query=f'{{service_name="{service}"}}')
-        counted = sum(row["per_call"]["calls"] for row in json.loads(table)["handlers"])
-        expected = sum(count * one.calls for one, count in self._sent[service].items())
-        show(f"calls table, {stage}: error of the total", abs(counted - expected), "calls", "<= 0")
-        self._timed(f"list of services, {stage}", goal_ms, "/overview")
+    def run(self, name: str, service: str) -> tuple[float, bytes]:
+        """Return the milliseconds that a query takes, and its response."""
+        query = self.queries(service)[name]
+        path, started = f"{query.path}?{urlencode(query.parameters)}", time.perf_counter()
+        status, body, _ = self.cluster.request("GET", path, timeout_seconds=120)
+        assert status == 200, (path, status, body[:500])
+        return (time.perf_counter() - started) * 1e3, body
+
+    def show_queries(self, stage: str, goals_ms: dict[str, int] | None = None) -> None:
+        """Time all queries, or those in ``goals_ms``, each for another service."""
+        for name, goal_ms in (goals_ms or {name: one.goal_ms for name, one in self.queries("").items()}).items():
+            service = self._next_service()
+            took_ms, body = self.run(name, service)
+            show(f"{name}, {stage}", took_ms, "ms", f"<= {goal_ms}")
+            if (error := self._error(name, service, body)) is not None:
+                show(f"{name}, {stage}: error of the total", abs(error), "", "<= 0")
+
+    def _error(self, name: str, service: str, body: bytes) -> int | None:
+        sent, route = self._sent[service].items(), self._route()
+        match name:
+            case "flame graph of a service":
+                return int(json.loads(body)["total"]) - sum(count * one.cpu_ns.total() for one, count in sent)
+            case "flame graph of a route":
+                return int(json.loads(body)["total"]) - sum(count * one.cpu_ns[route] for one, count in sent)
+            case "calls table":
+                counted = sum(row["per_call"]["calls"] for row in json.loads(body)["handlers"])
+                return counted - sum(count * one.calls for one, count in sent)
+        return None
 
     def _route(self) -> str:
         return next(route for route, _ in self._uploads[0].cpu_ns.most_common() if route)
@@ -128,15 +187,19 @@ class Replay:
     def _next_service(self) -> str:
         self._queried += 1
         whole = [name for name, sent in self._sent.items() if sent.total() == self._sent["store0"].total()]
+        whole = [name for name in whole if name not in _COMPARED_SERVICES] or whole
         return whole[self._queried % len(whole)]
 
-    def _timed(self, name: str, goal_ms: int, path: str, with_range: bool = True, **parameters: object) -> bytes:
-        started = time.perf_counter()
-        query = urlencode(parameters | (self._range if with_range else {}))
-        status, body, _ = self._cluster.request("GET", f"{path}?{query}", timeout_seconds=120)
-        assert status == 200, (path, status, body[:500])
-        show(name, (time.perf_counter() - started) * 1e3, "ms", f"<= {goal_ms}")
-        return body
+
+def show_growth(small: Replay, large: Replay, stage: str) -> None:
+    """Show how much longer the same queries take in the larger fleet."""
+    for name in small.queries(""):  # as many earlier queries as the other server has had
+        small.run(name, "store2")
+    for name in _COMPARED_QUERIES:
+        times_ms = [[fleet.run(name, service)[0] for fleet in (small, large)] for service in _COMPARED_SERVICES]
+        few_ms, many_ms = (sum(column) / len(column) for column in zip(*times_ms, strict=True))
+        note = f"{many_ms:.0f} and {few_ms:.0f} ms"
+        show(f"{name}, {stage}: relative to a tenth of the workers", many_ms / few_ms, "x", "<= 1.3", note)
 
 
 def server_cpu_seconds(cluster: Cluster) -> Counter[str]:
@@ -152,60 +215,64 @@ def wait_for_compaction(cluster: Cluster) -> None:
     wait_for(lambda: cluster.manage("compaction", "status").startswith("0 jobs"), 1800, "compaction ends")
 
 
-def show_storage(cluster: Cluster, uploads: int, replicas: int) -> None:
-    """Show the bytes per upload of the compacted blocks and their roll-ups, and the share of uploads that they have."""
-    with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
-        blocks = database.execute("SELECT level, rows, ulid FROM ingest_blockrecord WHERE state = 'kept'").fetchall()
-    compacted = [(rows, ulid) for level, rows, ulid in blocks if level > 1]
-    if not compacted:
-        stored_kb = directory_bytes(cluster.data_dir / "bucket") / replicas / uploads / 1000
-        show("stored per upload before compaction", stored_kb, "kB")
-    else:
-        share = sum(rows for rows, _ in compacted) / sum(
-            rows / (1 if level > 1 else replicas) for level, rows, _ in blocks
-        )
-        folders = (folder for _, ulid in compacted for folder in cluster.data_dir.glob(f"bucket/**/{ulid}"))
-        stored_kb = sum(map(directory_bytes, folders)) / (share * uploads) / 1000
-        show("stored per upload", stored_kb, "kB", "<= 5", f"{share:.0%} of the uploads are compacted")
-
-
-def measure(cluster: Cluster, uploads: Sequence[Upload], options: argparse.Namespace) -> None:
-    if options.week:
-        seconds, start = _WEEK_SECONDS, int(time.time()) // 3600 * 3600 - _WEEK_SECONDS
-        plan = sparse_week(start, options.workers)
-    else:
-        seconds = 60 * options.minutes
-        start = int(time.time()) - min(seconds, 3540)  # older profiles are rejected
-        plan = continuous(start, seconds, options.workers)
-    replay = Replay(cluster, uploads, start, seconds)
-    began, cpu_before = time.monotonic(), server_cpu_seconds(cluster)
-    replay.push(plan)
-    count = replay.statuses.total()
-    show("rejected uploads", count - replay.statuses[200], "uploads", "<= 0", str(dict(replay.statuses)))
-    wait_for_compaction(cluster)
-    if not options.week:
-        show(
-            "workers in real time",
-            UPLOAD_SECONDS * count / (time.monotonic() - began),
-            "workers",
-            f">= {options.workers}",
-        )
-        used = server_cpu_seconds(cluster) - cpu_before
-        roles = ", ".join(f"{role} {seconds / count * 1e3:.2f}" for role, seconds in used.most_common())
-        show("server CPU per upload", used.total() / count * 1e3, "ms", "<= 8" if options.replicas == 1 else "", roles)
-        replay.time_graphs("heads and blocks")
-        replay.time_tables("heads and blocks", 1000)
+def compact_all(cluster: Cluster) -> None:
+    """Flush the heads, and run the compaction jobs that would run in the next hours."""
     cluster.manage("flush")
-    cluster.manage("compaction", "run")
     wait_for_compaction(cluster)
-    if options.week:
-        replay.time_tables("a week", 2000)
-    else:
-        replay.time_graphs("blocks")
-        replay.time_tables("blocks", 1000)
-        show_storage(cluster, count, options.replicas)
-    peaks = {role: memory.peak_rss // MIB for role, memory in cluster_memory(cluster).items()}
-    show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
+    before = None
+    while before != (before := kept_blocks(cluster)):
+        cluster.manage("shell", "--command", _PLAN_LATER)
+        wait_for_compaction(cluster)
+
+
+def kept_blocks(cluster: Cluster) -> set[tuple[int, int, str]]:
+    """Return the level, the rows and the id of each visible block."""
+    with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
+        return set(database.execute("SELECT level, rows, ulid FROM ingest_blockrecord WHERE state = 'kept'"))
+
+
+def pushed(cluster: Cluster, uploads: Sequence[Upload], workers: int, minutes: int) -> Replay:
+    """Push the last minutes of a fleet."""
+    start = int(time.time()) - min(60 * minutes, 3540)  # older profiles are rejected
+    replay, began = Replay(cluster, uploads, start, 60 * minutes), time.monotonic()
+    with replay.counting_cpu():
+        replay.push(continuous(start, 60 * minutes, workers))
+        wait_for_compaction(cluster)
+    count = replay.statuses.total()
+    show(f"{workers} workers: rejected uploads", count - replay.statuses[200], "", "<= 0", str(dict(replay.statuses)))
+    capacity = UPLOAD_SECONDS * count / (time.monotonic() - began)
+    show(f"{workers} workers: capacity in real time", capacity, "workers", f">= {workers}")
+    return replay
+
+
+def measure(fleet: Replay, small: Replay | None, replicas: int) -> None:
+    fleet.show_queries("heads and blocks")
+    if small:
+        show_growth(small, fleet, "heads and blocks")
+    for one in filter(None, (small, fleet)):
+        with one.counting_cpu():
+            compact_all(one.cluster)
+    fleet.show_queries("blocks")
+    count = fleet.statuses.total()
+    roles = ", ".join(f"{role} {seconds / count * 1e3:.2f}" for role, seconds in fleet.cpu_seconds.most_common())
+    show("server CPU per upload", fleet.cpu_ms_per_upload, "ms", "<= 8" if replicas == 1 else "", roles)
+    if small:
+        show_growth(small, fleet, "blocks")
+        growth = fleet.cpu_ms_per_upload / small.cpu_ms_per_upload
+        show("server CPU per upload: relative to a tenth of the workers", growth, "x", "<= 1.3")
+    folders = (
+        one for *_, ulid in kept_blocks(fleet.cluster) for one in fleet.cluster.data_dir.glob(f"bucket/**/{ulid}")
+    )
+    show("stored per upload", sum(map(directory_bytes, folders)) / count / 1000, "kB", "<= 5")
+
+
+def measure_week(cluster: Cluster, uploads: Sequence[Upload], workers: int) -> None:
+    start = int(time.time()) // 3600 * 3600 - _WEEK_SECONDS
+    replay = Replay(cluster, uploads, start, _WEEK_SECONDS)
+    replay.push(sparse_week(start, workers))
+    show("rejected uploads", replay.statuses.total() - replay.statuses[200], "uploads", "<= 0")
+    compact_all(cluster)
+    replay.show_queries("a week", dict.fromkeys(("calls table", "list of services"), 2000))
 
 
 def measure_deploy(cluster: Cluster, uploads: Sequence[Upload], workers: int) -> None:
@@ -234,11 +301,28 @@ def postpone_label_sets(data_dir: Path) -> None:
         database.execute("UPDATE ingest_storageformatrecord SET from_ns = ?", [2**62])
 
 
+@contextmanager
+def running(folder: Path, options: argparse.Namespace) -> Iterator[Cluster]:
+    arguments = tuple(f"--{name}={options.replicas}" for name in ("ingesters", "zones", "replication-factor"))
+    environment = {"PHLARE_COMPACTION_INTERVAL_SECONDS": "30"} | (OF_ANY_TIME if options.week else {})
+    if options.labels_as_series or options.week:  # in the replay, the week's series are all active at once
+        environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
+    if options.labels_as_series:
+        postpone_label_sets(folder)
+    cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
+    cluster.start()
+    try:
+        yield cluster
+    finally:
+        cluster.kill_everything()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, default=500)
     parser.add_argument("--minutes", type=int, default=60)
     parser.add_argument("--replicas", type=int, default=1)
+    parser.add_argument("--alone", action="store_true", help="without the second server")
     parser.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
     parser.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
     parser.add_argument("--recording", type=Path, help="a folder of uploads; it is recorded if it does not exist")
@@ -248,26 +332,26 @@ def main() -> None:
     parser.add_argument("--data-dir", type=Path, help="an empty folder in which the server's data is left")
     parser.add_argument("--labels-as-series", action="store_true", help="store sample labels as version 0.8 did")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as scratch:
+    with tempfile.TemporaryDirectory() as scratch, ExitStack() as servers:
         recording = options.recording or Path(scratch, "recording")
         if not recording.exists():
             record(recording, options.phlare, options.record_seconds, not options.no_tracing)
-        arguments = tuple(f"--{name}={options.replicas}" for name in ("ingesters", "zones", "replication-factor"))
-        environment = {"PHLARE_COMPACTION_INTERVAL_SECONDS": "30"} | (OF_ANY_TIME if options.week else {})
-        folder = options.data_dir or Path(scratch, "data")
-        if options.labels_as_series or options.week:  # in the replay, the week's series are all active at once
-            environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
-        if options.labels_as_series:
-            postpone_label_sets(folder)
-        cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
-        cluster.start()
-        try:
-            if options.deploy:
-                measure_deploy(cluster, load(recording), options.workers)
-            else:
-                measure(cluster, load(recording), options)
-        finally:
-            cluster.kill_everything()
+        uploads, cluster = (
+            load(recording),
+            servers.enter_context(running(options.data_dir or Path(scratch, "data"), options)),
+        )
+        if options.deploy:
+            measure_deploy(cluster, uploads, options.workers)
+        elif options.week:
+            measure_week(cluster, uploads, options.workers)
+        else:
+            small = None
+            if not options.alone:
+                other = servers.enter_context(running(Path(scratch, "small"), options))
+                small = pushed(other, uploads, options.workers // 10, options.minutes)
+            measure(pushed(cluster, uploads, options.workers, options.minutes), small, options.replicas)
+        peaks = {role: memory.peak_rss // MIB for role, memory in cluster_memory(cluster).items()}
+        show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
 
 
 if __name__ == "__main__":
