@@ -74,6 +74,18 @@ def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
     signals.got_request_exception.connect(note_handled_error)
 
 
+def _hook_rest_framework(_profiler: ProcessProfiler, views: Any) -> None:
+    """Django sends no signal for an exception that Django REST framework turns into a response."""
+    original = views.APIView.handle_exception
+
+    @wraps(original)
+    def handle_exception(*arguments: Any, **keywords: Any) -> Any:
+        note_handled_error()
+        return original(*arguments, **keywords)
+
+    views.APIView.handle_exception = handle_exception
+
+
 def _hook_wagtail(_profiler: ProcessProfiler, hooks: Any) -> None:
     def add_page_type(page: Any, *_arguments: Any) -> None:
         if running := running_request():
@@ -87,5 +99,6 @@ HOOKS = {
     "django.core.handlers.base": _hook_base_handler,
     "django.core.handlers.wsgi": _hook_wsgi,
     "django.core.signals": _hook_signals,
+    "rest_framework.views": _hook_rest_framework,
     "wagtail.hooks": _hook_wagtail,
 }

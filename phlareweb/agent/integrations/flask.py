@@ -45,6 +45,12 @@ def _noting_error(original: Callable[..., Any]) -> Callable[..., Any]:
     return handle_exception
 
 
+def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
+    """Flask-RESTful and Flask-RESTX replace the application's exception handlers, but send this signal."""
+    if getattr(signals, "signals_available", True):  # they were optional before Flask 2.3
+        signals.got_request_exception.connect(note_handled_error)
+
+
 def _hook_dispatcher(profiler: ProcessProfiler, module: Any) -> None:
     original = module.DispatcherMiddleware.__call__
 
@@ -73,6 +79,7 @@ def _hook_response(profiler: ProcessProfiler, module: Any) -> None:
 
 HOOKS = {
     "flask.app": _hook_flask,
+    "flask.signals": _hook_signals,
     "werkzeug.middleware.dispatcher": _hook_dispatcher,
     "werkzeug.wrappers.response": _hook_response,
 }

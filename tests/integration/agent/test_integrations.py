@@ -106,6 +106,7 @@ CALLS_AND_FAILURES = {
         {"coroutine": 2, "cancelled": 1, "generator": 1, "block": 1, "function": 1, "exit": 1},
         {"ValueError": 1},
     ),
+    "rest_extensions": ({"/flask": 2, "/django": 2}, {"KeyError": 1, "Unavailable": 1}),
     "dramatiq": ({"parse": 3}, {"ValueError": 1}),
     "grpc threads": GRPC,
     "grpc asyncio": GRPC,

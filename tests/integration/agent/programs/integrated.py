@@ -69,6 +69,41 @@ def bodies():
     assert len(closed) == 3
 
 
+def rest_extensions():
+    """Both extensions turn an exception into a response before their framework sees it."""
+    import django
+    import flask
+    from django.conf import settings
+    from django.test import Client
+    from django.urls import path
+
+    def respond_like_flask_restful(error):
+        flask.got_request_exception.send(app, exception=error)
+        return "", getattr(error, "code", 500)
+
+    app = flask.Flask("shop")
+    app.handle_user_exception = respond_like_flask_restful
+    app.get("/flask")(lambda: {}["price"] if flask.request.args else flask.abort(404))
+    assert [app.test_client().get(url).status_code for url in ("/flask?1", "/flask")] == [500, 404]
+
+    settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], REST_FRAMEWORK={"UNAUTHENTICATED_USER": None})
+    django.setup()
+    from rest_framework.exceptions import APIException, NotFound
+    from rest_framework.views import APIView
+
+    class Unavailable(APIException):
+        status_code = 503
+
+    class Stock(APIView):
+        authentication_classes = ()
+
+        def get(self, request):
+            raise Unavailable if request.GET else NotFound
+
+    globals()["urlpatterns"] = [path("django", Stock.as_view())]
+    assert [Client().get(url).status_code for url in ("/django?1", "/django")] == [503, 404]
+
+
 def page_types(folder):
     """Serves pages as Wagtail does: one catch-all route, whose view calls the hooks ``before_serve_page``."""
     Path(folder, "wagtail").mkdir()
