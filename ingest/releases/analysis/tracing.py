@@ -22,6 +22,10 @@ _MOST_TRACED: Final = 10
 #: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
 _UNEVEN: Final = 1.5
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
+_BUSY_HOST: Final = (
+    "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
+    "so smaller changes in duration were not judged."
+)
 
 
 def with_new_work(proposal: Proposal, read: StackReader, spread: Callable[[Handler, str], WorkSpread]) -> Proposal:
@@ -43,7 +47,7 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
     if proposal.comparison.changes is None:
         return proposal.comparison
     found: list[HandlerChange] = []
-    traced = 0
+    traced, limits = 0, proposal.comparison.limits
     for one in sorted(_worst_first(proposal.comparison.changes), key=lambda one: one.handler == WHOLE_SERVICE):
         sign, change = one.signs.get(Measure.DURATION, 0), None
         host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
@@ -51,10 +55,12 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
             traced += 1
             has_budget = traced <= _MOST_TRACED or one.handler == WHOLE_SERVICE
             change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
+            if change is None and sign > 0 and one.handler == WHOLE_SERVICE and one.left.duration_ns:
+                limits += (_BUSY_HOST.format((one.right.duration_ns or 0) / one.left.duration_ns),)
         found.append(
             change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
         )
-    return replace(proposal.comparison, changes=_worst_first([one for one in found if one.sizes]))
+    return replace(proposal.comparison, changes=_worst_first([one for one in found if one.sizes]), limits=limits)
 
 
 def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison:

@@ -211,6 +211,12 @@ def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned() -> Non
     assert re.match(r"Most routes and tasks take (19|2\d) % more CPU time", found["caveat"])
 
 
+def test_a_busy_host_is_mentioned() -> None:
+    found = verdict(released(WIDE, WIDE, busy=3))
+    assert found["verdict"] == "equal"
+    assert re.match(r"Most routes and tasks last (2\.9|3\.[0-3]) times as long\. A busy host", found["caveat"])
+
+
 def test_a_rare_expensive_route_does_not_hide_a_new_route() -> None:
     site = [*WIDE, View("GET /admin", 0.2, (Work("admin", 10, 700),))]
     found = verdict(released([*site, View("GET /similar", 1, (Work("similar", 70, 16),))], site))
