@@ -62,7 +62,7 @@ def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterato
     leaves = pa.array(["", *function_names(symbols)])
     leaf_of_node = np.where(node_map, symbols.node_location[node_map] + 1, 0).astype(np.int64)
     waiting: list[I64] = []
-    index = []
+    index: list[tuple[bool, bool, str, str]] = []
 
     def add(batch: ProfileBatch) -> None:
         waiting.append(_entries(batch, profiles.groups_of(batch), has_leaves, leaf_of_node))
