@@ -100,7 +100,7 @@ def bench_compaction(folder: Path) -> None:
 
 
 def bench_rollups(blocks: Sequence[Block], folder: Path) -> None:
-    """Measure the roll-ups of the blocks, and the size of their two largest files."""
+    """Measure the roll-ups of the blocks, and the size of their function sums and flame graphs."""
     samples, block_bytes = sum(block.sample_count for block in blocks), sum(block.size_bytes for block in blocks)
     sizes, start = Counter(), time.perf_counter()
     for block in blocks:

@@ -219,16 +219,18 @@ def compact_all(cluster: Cluster) -> None:
     """Flush the heads, and run the compaction jobs that would run in the next hours."""
     cluster.manage("flush")
     wait_for_compaction(cluster)
-    before = None
-    while before != (before := kept_blocks(cluster)):
+    while True:
+        before = kept_blocks(cluster)
         cluster.manage("shell", "--command", _PLAN_LATER)
         wait_for_compaction(cluster)
+        if kept_blocks(cluster) == before:
+            return
 
 
-def kept_blocks(cluster: Cluster) -> set[tuple[int, int, str]]:
-    """Return the level, the rows and the id of each visible block."""
+def kept_blocks(cluster: Cluster) -> set[str]:
+    """Return the ids of the visible blocks."""
     with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
-        return set(database.execute("SELECT level, rows, ulid FROM ingest_blockrecord WHERE state = 'kept'"))
+        return {ulid for (ulid,) in database.execute("SELECT ulid FROM ingest_blockrecord WHERE state = 'kept'")}
 
 
 def pushed(cluster: Cluster, uploads: Sequence[Upload], workers: int, minutes: int) -> Replay:
@@ -260,9 +262,7 @@ def measure(fleet: Replay, small: Replay | None, replicas: int) -> None:
         show_growth(small, fleet, "blocks")
         growth = fleet.cpu_ms_per_upload / small.cpu_ms_per_upload
         show("server CPU per upload: relative to a tenth of the workers", growth, "x", "<= 1.3")
-    folders = (
-        one for *_, ulid in kept_blocks(fleet.cluster) for one in fleet.cluster.data_dir.glob(f"bucket/**/{ulid}")
-    )
+    folders = (one for ulid in kept_blocks(fleet.cluster) for one in fleet.cluster.data_dir.glob(f"bucket/**/{ulid}"))
     show("stored per upload", sum(map(directory_bytes, folders)) / count / 1000, "kB", "<= 5")
 
 
@@ -336,10 +336,8 @@ def main() -> None:
         recording = options.recording or Path(scratch, "recording")
         if not recording.exists():
             record(recording, options.phlare, options.record_seconds, not options.no_tracing)
-        uploads, cluster = (
-            load(recording),
-            servers.enter_context(running(options.data_dir or Path(scratch, "data"), options)),
-        )
+        uploads = load(recording)
+        cluster = servers.enter_context(running(options.data_dir or Path(scratch, "data"), options))
         if options.deploy:
             measure_deploy(cluster, uploads, options.workers)
         elif options.week:
