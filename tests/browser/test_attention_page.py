@@ -6,6 +6,7 @@ import json
 import time
 from collections.abc import Iterator
 from datetime import datetime
+from functools import partial
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -19,8 +20,16 @@ from tests.support.cluster.marked_profiles import push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
 
-#: The pause between two analyses of the profiles is a hundred times the duration of one analysis.
+#: A service that was checked while its profiles were being pushed is checked again only after a pause.
 PATIENCE_SECONDS = 400
+#: Services are checked one by one, so another service's finding of the same kind may be listed earlier.
+FINDINGS = (
+    "ingester-1 stores no pushes",
+    "SlowTaxes fires",
+    "checkout 1.5.0 got slower",
+    "Memory of sessions-a",
+    "Profiles of billing are rejected",
+)
 MINUTES_NS = 60 * 10**9
 #: The hourly memory growth of one pod, over a day.
 LEAK, DAY_MINUTES = 0.01, 25 * 60
@@ -41,8 +50,8 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         open_shop(made)
         assert push(made, b"no profile", {"service_name": "billing"}) == 400
         full.write_text("ingester-1")
-        kinds = {"server", "alert", "release", "memory", "refused"}
-        wait_for(lambda: kinds <= said(made), PATIENCE_SECONDS, f"the first page says {kinds}")
+        for text in FINDINGS:
+            wait_for(partial(is_listed, made, text), PATIENCE_SECONDS, f"the home page lists {text!r}")
         yield made
     finally:
         made.kill_everything()
@@ -64,8 +73,8 @@ def leak(cluster: Cluster) -> None:
             assert push(cluster, profile, labels) == 200
 
 
-def said(cluster: Cluster) -> set[str]:
-    return {one["kind"] for one in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"]}
+def is_listed(cluster: Cluster, text: str) -> bool:
+    return any(text in one["text"] for one in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"])
 
 
 @pytest.fixture
