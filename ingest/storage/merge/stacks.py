@@ -22,7 +22,7 @@ from ingest.storage.merge.rows import Rows, runs
 from ingest.storage.merge.service_kernels import used_nodes
 from ingest.storage.merge.service_symbols import ServiceSymbols, by_service
 from ingest.storage.merge.sources import AllSeries, Source, positions
-from ingest.storage.parts.grouping import distinct
+from ingest.storage.parts.grouping import distinct, union
 from ingest.storage.parts.series_table import Series, SeriesIndex
 
 _LOW32 = np.uint64(0xFFFFFFFF)
@@ -81,15 +81,15 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
     seen: list[_Seen] = []
     shared_keys: U64 = np.zeros(0, np.uint64)
     mapped = 0
-    for number in np.unique(rows["source"]).tolist():
+    for number in union(rows["source"]).tolist():
         first, end = np.searchsorted(rows["source"], [number, number + 1]).tolist()
         seen.append(_scan(sources[number], service[first:end], rows[first:end], bounds))
         keys = seen[-1].keys
         label_sets.add(number, sources[number], seen[-1].label_sets)
         _check(sources[number], label_sets.index.memory_bytes, bounds.label_set_bytes, "bytes of sample labels")
-        node_maps[number] = _merge_symbols(sources[number], store, np.unique(keys & _LOW32).astype(np.uint32))
+        node_maps[number] = _merge_symbols(sources[number], store, union(keys & _LOW32).astype(np.uint32))
         new = node_maps[number].new[np.searchsorted(node_maps[number].old, keys & _LOW32)]
-        shared_keys = np.union1d(shared_keys, (keys & ~_LOW32) | new)
+        shared_keys = union(shared_keys, (keys & ~_LOW32) | new)
         mapped += len(new)
         _check(sources[number], max(len(shared_keys), mapped // 4), bounds.nodes, "nodes of stacks")
         _check(sources[number], store.memory_bytes, bounds.shared_bytes, "bytes of symbols of all sources")
@@ -160,13 +160,13 @@ def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
             label_sets = distinct(np.concatenate((label_sets, own)))[0].astype(np.uint32)
         keys = np.empty(int(counts[part].sum()), np.uint64)
         used = used_nodes(service[part], place, samples.offsets, samples.node, stamps, keys)
-        found.append(np.unique(keys[:used]))
+        found.append(union(keys[:used]))
         waiting += len(found[-1])
         if waiting > 2 * bounds.nodes:
-            found = [np.unique(np.concatenate(found))]
+            found = [union(*found)]
             waiting = len(found[0])
             _check(source, waiting, bounds.nodes, "nodes of stacks")
-    return _Seen(np.unique(np.concatenate(found)), label_sets, counts, has_spans, has_traces)
+    return _Seen(union(*found), label_sets, counts, has_spans, has_traces)
 
 
 def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from ingest.profiles.stacks.columns import I64, U64
 
 Integers = NDArray[np.integer[Any]]
+_Key = TypeVar("_Key", bound=np.integer[Any])
 
 #: A lookup table is faster than a sort while it has at most this many slots per key.
 _SLOTS_PER_KEY: Final = 8
@@ -19,8 +20,11 @@ _SLOTS_PER_KEY: Final = 8
 def distinct(keys: Integers) -> tuple[I64, I64]:
     """Return the distinct keys in ascending order, and the index of each key among them. Keys are not negative."""
     keys = keys.astype(np.int64, copy=False)  # indexing would convert them twice
-    slots = int(keys.max(initial=0)) + 1
-    if slots > _SLOTS_PER_KEY * len(keys):
+    slots, most_slots = int(keys.max(initial=0)) + 1, _SLOTS_PER_KEY * len(keys)
+    if slots > most_slots:
+        if (least := int(keys.min(initial=slots - 1))) and slots - least <= most_slots:
+            found, index = distinct(keys - least)
+            return found + least, index
         found, index = np.unique(keys, return_inverse=True)
         return found.astype(np.int64, copy=False), index
     is_present = np.zeros(slots, np.bool_)
@@ -29,6 +33,15 @@ def distinct(keys: Integers) -> tuple[I64, I64]:
     numbers = np.empty(slots, np.int64)
     numbers[present] = np.arange(len(present))
     return present, numbers[keys]
+
+
+def union(*columns: NDArray[_Key]) -> NDArray[_Key]:
+    """Return the distinct keys of all columns in ascending order. ``np.unique`` hashes, which is far slower."""
+    keys = np.concatenate(columns)
+    keys.sort()
+    is_first = np.ones(len(keys), np.bool_)
+    is_first[1:] = keys[1:] != keys[:-1]
+    return keys[is_first]
 
 
 def group_rows(columns: Sequence[Integers], length: int) -> tuple[I64, I64]:

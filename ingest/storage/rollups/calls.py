@@ -9,7 +9,6 @@ import json
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,12 +26,13 @@ from ingest.profiles.stacks.projection import function_names, tree_by_name
 from ingest.storage.block.label_columns import LabelMaps, dictionary_encoded
 from ingest.storage.block.list_columns import flat_lists, list_column
 from ingest.storage.block.reader import Block
-from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.grouping import distinct, group_rows, sum_by
+from ingest.storage.parts.label_matrix import LabelMatrix
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import group_series
 from ingest.storage.parts.totals import Totals
 from ingest.storage.rollups import schema
-from ingest.storage.rollups.groups import GroupedProfiles, ProfileBatch, RollupGroup, key_columns
+from ingest.storage.rollups.groups import LabelCombinations, ProfileBatch
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
@@ -56,8 +56,9 @@ _OF_EVERY_ROW: Final = (LABEL_SERVICE_NAME, LABEL_PRIVATE_SERVICE_NAME, LABEL_PR
 def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterator[Callable[[ProfileBatch], None]]:
     """Provide a function that adds a batch to the file."""
     retained = {*retained, *CALL_LABELS, *_OF_EVERY_ROW, "release"}
-    profiles = GroupedProfiles(block, retained)
-    has_leaves = np.array([_has_leaves(group) for group in profiles.groups])
+    combinations = LabelCombinations(block, retained)
+    labels = combinations.matrix()
+    has_leaves = _has_leaves(labels)
     symbols, node_map = tree_by_name(block.symbols())
     leaves = pa.array(["", *function_names(symbols)])
     leaf_of_node = np.where(node_map, symbols.node_location[node_map] + 1, 0).astype(np.int64)
@@ -65,7 +66,7 @@ def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterato
     index: list[tuple[bool, bool, str, str]] = []
 
     def add(batch: ProfileBatch) -> None:
-        waiting.append(_entries(batch, profiles.groups_of(batch), has_leaves, leaf_of_node))
+        waiting.append(_entries(batch, combinations.numbers(batch.series, batch.label_set), has_leaves, leaf_of_node))
         if sum(one.shape[1] for one in waiting) > MAX_ENTRIES:
             flush()
 
@@ -73,9 +74,10 @@ def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterato
         entries = np.concatenate(waiting, axis=1)
         waiting.clear()
         for by_handler in (False, True):
-            for groups, table in _row_groups(profiles.groups, entries, leaves, by_handler):
+            for by_leaf, table in _row_groups(labels, entries, leaves, by_handler):
                 writer.write_table(table, row_group_size=table.num_rows)
-                index.append((by_handler, _has_leaves(groups[0]), groups[0].service, groups[-1].service))
+                services = table["service_name"]
+                index.append((by_handler, by_leaf, services[0].as_py(), services[-1].as_py()))
 
     with rollup_file(path, block, schema.CALLS, schema.FLAMEGRAPH_DICTIONARIES, ()) as writer:
         yield add
@@ -90,8 +92,9 @@ def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterato
         writer.add_key_value_metadata({key: json.dumps(value) for key, value in footer.items()})
 
 
-def _has_leaves(group: RollupGroup) -> bool:
-    return group.profile_type.startswith(_BY_LEAF)
+def _has_leaves(labels: LabelMatrix) -> NDArray[np.bool_]:
+    is_by_leaf: NDArray[np.bool_] = np.array([value.startswith(_BY_LEAF) for value in labels.values])
+    return is_by_leaf[labels.column(LABEL_PROFILE_TYPE)]
 
 
 def _entries(batch: ProfileBatch, group: I64, has_leaves: NDArray[np.bool_], leaf_of_node: I64) -> I64:
@@ -109,26 +112,25 @@ def _entries(batch: ProfileBatch, group: I64, has_leaves: NDArray[np.bool_], lea
     return entries
 
 
-def _row_groups(
-    every: Sequence[RollupGroup], entries: I64, leaves: Any, by_handler: bool
-) -> Iterator[tuple[list[RollupGroup], Any]]:
-    """Yield tables of whole services, and the group of each of their rows. Types with leaves have their own tables."""
-    used, group = distinct(entries[0])
-    own = [every[one] if by_handler else every[one].without(CALL_LABELS) for one in used.tolist()]
-    groups = sorted(set(own), key=lambda one: (_has_leaves(one), one.service, one.profile_type, one.labels))
-    numbers = {one: number for number, one in enumerate(groups)}
-    group, first_hour = np.array([numbers[one] for one in own])[group], entries[1].min()
-    group, hour, leaf, total, count = sum_by((group, entries[1] - first_hour, entries[2]), *entries[3:])
-    offsets = np.searchsorted(group, np.arange(len(groups) + 1))
+def _row_groups(every: LabelMatrix, entries: I64, leaves: Any, by_handler: bool) -> Iterator[tuple[bool, Any]]:
+    """Yield tables of whole services. Types with leaves have their own tables, which come with True."""
+    used, combination = distinct(entries[0])
+    labels = every.take(used).without(() if by_handler else CALL_LABELS)
+    keys = [_has_leaves(labels).astype(np.int64), *map(labels.column, (LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE))]
+    member, row = group_rows([*keys, *labels.codes.T], len(used))
+    by_leaf, service, profile_type = (key[member] for key in keys)
+    first_hour = entries[1].min()
+    row, hour, leaf, total, count = sum_by((row[combination], entries[1] - first_hour, entries[2]), *entries[3:])
+    offsets = np.searchsorted(row, np.arange(len(member) + 1))
     flat = pa.array((hour + first_hour) * NS_PER_HOUR), leaves.take(leaf), pa.array(total), pa.array(count)
-    columns = *key_columns(groups), pa.repeat(by_handler, len(groups)), *(list_column(offsets, one) for one in flat)
-    table = pa.table(list(columns), schema=schema.CALLS)
-    start = end = 0
-    for (has_leaves, _), of_service in groupby(groups, lambda one: (_has_leaves(one), one.service)):
-        end += len(list(of_service))
-        is_last = end == len(groups) or _has_leaves(groups[end]) != has_leaves
+    columns = [labels.texts(service), labels.texts(profile_type), labels.take(member).maps(schema.LABELS)]
+    columns += pa.repeat(by_handler, len(member)), *(list_column(offsets, one) for one in flat)
+    table = pa.table(columns, schema=schema.CALLS)
+    start = 0
+    for end in (np.flatnonzero(np.diff(by_leaf, append=-1) | np.diff(service, append=-1)) + 1).tolist():
+        is_last = end == len(member) or by_leaf[end] != by_leaf[start]
         if is_last or end - start >= ROW_GROUP_ROWS or offsets[end] - offsets[start] >= ROW_GROUP_ENTRIES:
-            yield groups[start:end], table.slice(start, end - start)
+            yield bool(by_leaf[start]), table.slice(start, end - start)
             start = end
 
 

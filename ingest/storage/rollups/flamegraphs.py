@@ -22,6 +22,7 @@ from ingest.profiles.stacks.projection import function_names, project_nodes_by_n
 from ingest.profiles.stacks.projection_kernels import keep_ancestors, new_nodes, node_totals, used_in_order
 from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
+from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
@@ -108,8 +109,9 @@ class _Sums:
         """Add a batch, given the roll-up group of each profile."""
         cells = group * self._hours + batch.time_ns // NS_PER_HOUR - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)
-        keys = np.repeat(cells, np.diff(batch.offsets)) * len(self._parents) + self._node_map[batch.node]
-        self._waiting.append(_summed(keys, batch.value))
+        used, cell = distinct(cells)
+        cell, node, value = sum_by((np.repeat(cell, np.diff(batch.offsets)), self._node_map[batch.node]), batch.value)
+        self._waiting.append((used[cell] * len(self._parents) + node, value))
         self.entries += len(self._waiting[-1][0])
 
     def write(self, writer: Any) -> None:

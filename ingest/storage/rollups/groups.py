@@ -16,7 +16,8 @@ from ingest.profiles.labels.labels import (
 )
 from ingest.profiles.stacks.columns import I64, U32, Labels
 from ingest.storage.block.reader import Block
-from ingest.storage.parts.grouping import Integers, distinct
+from ingest.storage.parts.grouping import Integers, distinct, union
+from ingest.storage.parts.label_matrix import LabelMatrix
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import group_series
 from ingest.storage.rollups import schema
@@ -28,9 +29,6 @@ class RollupGroup(NamedTuple):
     service: str
     profile_type: str
     labels: Labels
-
-    def without(self, names: Collection[str]) -> RollupGroup:
-        return self._replace(labels=tuple([pair for pair in self.labels if pair[0] not in names]))
 
 
 class ProfileBatch(NamedTuple):
@@ -57,38 +55,56 @@ def read_batches(block: Block) -> Iterator[ProfileBatch]:
         first_row += extent.rows
 
 
-class GroupedProfiles:
-    """Assigns the profiles of a block to roll-up groups."""
+class LabelCombinations:
+    """Numbers the combinations of sender labels and sample labels in a block, counting only the retained labels."""
 
     def __init__(self, block: Block, retained: Collection[str]) -> None:
         series = np.arange(len(block.series))
         names = {*retained, LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE}
-        senders, self._sender = group_series(block.series, series, names)
-        label_sets: list[Labels] = [()]
+        self._senders, self._sender = group_series(block.series, series, names)
+        self._label_sets: list[Labels] = [()]
         self._label_set: I64 = np.zeros(1, np.int64)
-        if block.label_sets is not None:
-            label_sets, self._label_set = group_series(block.label_sets, np.arange(len(block.label_sets)), retained)
-        self._width = len(label_sets)
-        self._keys = distinct(self._key(series, series * 0))[0]
-        if self._width > 1:
-            self._keys = np.union1d(self._keys, distinct(self._key(*block.series_label_sets(series)))[0])
-        pairs = (divmod(key, self._width) for key in self._keys.tolist())
-        found = [_group_of(with_sample_labels(senders[own], label_sets[more]), retained) for own, more in pairs]
+        if (table := block.label_sets) is not None:
+            self._label_sets, self._label_set = group_series(table, np.arange(len(table)), retained)
+        self._keys = union(self._key(series, series * 0))
+        if len(self._label_sets) > 1:
+            self._keys = union(self._keys, distinct(self._key(*block.series_label_sets(series)))[0])
+
+    def numbers(self, series: I64, label_set: Integers) -> I64:
+        """Return the combination of each pair of a series and a label set."""
+        keys, index = distinct(self._key(series, label_set))
+        return np.searchsorted(self._keys, keys)[index]
+
+    def labels(self) -> Iterator[Labels]:
+        """Yield the labels of each combination."""
+        pairs = (divmod(key, len(self._label_sets)) for key in self._keys.tolist())
+        return (with_sample_labels(self._senders[own], self._label_sets[more]) for own, more in pairs)
+
+    def matrix(self) -> LabelMatrix:
+        """Like :meth:`labels`, for many combinations."""
+        sender, label_set = np.divmod(self._keys, len(self._label_sets))
+        return LabelMatrix.of([*self._senders, *self._label_sets]).united(sender, len(self._senders) + label_set)
+
+    def _key(self, series: I64, label_set: Integers) -> I64:
+        return self._sender[series] * len(self._label_sets) + self._label_set[label_set]
+
+
+class GroupedProfiles:
+    """Assigns the profiles of a block to roll-up groups."""
+
+    def __init__(self, block: Block, retained: Collection[str]) -> None:
+        self._combinations = LabelCombinations(block, retained)
+        found = [_group_of(labels, retained) for labels in self._combinations.labels()]
         self.groups = sorted(set(found))
         numbers = {group: number for number, group in enumerate(self.groups)}
         self._numbers = np.array([numbers[group] for group in found], np.int64)
+        series = np.arange(len(block.series))
         #: The group of each series' samples without labels.
-        self.series_group = self._group(series, series * 0)
+        self.series_group = self._numbers[self._combinations.numbers(series, series * 0)]
 
     def groups_of(self, batch: ProfileBatch) -> I64:
         """Return the index in ``groups`` of each profile."""
-        return self._group(batch.series, batch.label_set)
-
-    def _key(self, series: I64, label_set: Integers) -> I64:
-        return self._sender[series] * self._width + self._label_set[label_set]
-
-    def _group(self, series: I64, label_set: Integers) -> I64:
-        return self._numbers[np.searchsorted(self._keys, self._key(series, label_set))]
+        return self._numbers[self._combinations.numbers(batch.series, batch.label_set)]
 
 
 def _group_of(labels: Labels, retained: Collection[str]) -> RollupGroup:
