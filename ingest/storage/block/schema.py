@@ -23,6 +23,8 @@ STACK_IDS: Final = "stack_ids.list.element"
 
 #: Compared with level 6, zstd level 9 is 2 % smaller and 25 % slower, and level 3 is 13 % larger.
 COMPRESSION_LEVEL: Final = 6
+#: For compacted blocks with label sets, whose many short lists take twice as long at level 6 and shrink by 6 %.
+LABEL_SETS_COMPRESSION_LEVEL: Final = 3
 #: For span ids, which are random, and for ingesters' blocks with label sets, which compaction soon rewrites.
 FAST_COMPRESSION_LEVEL: Final = 1
 

@@ -126,7 +126,9 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
     label_sets = None if content.label_sets is None else LabelSetWriter(content.label_sets)
     totals = TotalsWriter(_kinds(content, series_order)[:-1], symbols.node_count) if by_service else None
     profiles = _ProfilesWriter(content, row_series, node_map, totals, label_sets)
-    level = schema.COMPRESSION_LEVEL if by_service or label_sets is None else schema.FAST_COMPRESSION_LEVEL
+    level = schema.COMPRESSION_LEVEL
+    if label_sets is not None:
+        level = schema.LABEL_SETS_COMPRESSION_LEVEL if by_service else schema.FAST_COMPRESSION_LEVEL
     samples = profiles.write(directory, _row_groups(content.sample_counts, row_order, cuts), level)
     tables = {schema.SERIES: _series_table(content, series_order, row_series), **symbol_tables(symbols)}
     if label_sets is not None:
