@@ -12,7 +12,9 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from ingest.distributor.types import Outcome, PushResult
+from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
+from ingest.profiles.suspects import Suspect
 from ingest.profiles.tenant_limits.limit_report import in_unit
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitKind
 from ingest.wiring.own_metrics import collected
@@ -53,17 +55,23 @@ def observe_request(method: str, route: str, status: int, seconds: float) -> Non
 
 def observe_push(tenant: str, result: PushResult) -> None:
     """Count the outcome of each profile in a push."""
+    # Each increment writes to a mapped file, so the profiles of an upload are counted together.
+    kinds: dict[tuple[Outcome, Language | None, tuple[Suspect, ...]], int] = {}
     for item in result.items:
-        _pushed(tenant, item.outcome).inc()
+        kind = item.outcome, item.language if item.time_ns else None, item.suspects
+        kinds[kind] = kinds.get(kind, 0) + 1
+    for (outcome, language, suspects), count in kinds.items():
+        _pushed(tenant, outcome).inc(count)
+        if language:
+            _languages(language, tenant).inc(count)
+        for suspect in suspects:
+            _SUSPECT.labels(suspect.value, tenant).inc(count)
+    for item in result.items:
         if item.outcome is Outcome.REJECTED or item.reason is Reason.EMPTY_PROFILE:
             observe_discarded(tenant, item.reason or Reason.UNKNOWN, 1, item.raw_bytes)
-        if item.time_ns:
-            _languages(item.language, tenant).inc()
         if dropped := item.dropped.get(Reason.DROPPED_BY_RELABEL_RULES):
             size_bytes = item.raw_bytes if item.outcome is Outcome.EMPTY else 0
             observe_discarded(tenant, Reason.DROPPED_BY_RELABEL_RULES, dropped, size_bytes)
-        for suspect in item.suspects:
-            _SUSPECT.labels(suspect.value, tenant).inc()
 
 
 def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:

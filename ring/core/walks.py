@@ -23,7 +23,7 @@ Bools = NDArray[np.bool_]
 #: costs 4 us per position.
 _MANY = 128
 #: Up to this many keys, as in a typical push, a loop is faster than the fixed cost of the NumPy calls.
-_FEW = 8
+_FEW = 16
 #: Columns added to the result array when an extended walk outgrows it.
 _GROWTH = 4
 _UNKNOWN = -1

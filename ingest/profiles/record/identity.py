@@ -41,13 +41,14 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
 class GroupIds(Collection[str]):
     """The ids under which queries see the groups of a profile. They are formatted lazily: few responses list them."""
 
-    __slots__ = ("_label_sets", "_profile_id")
+    __slots__ = ("_count", "_label_sets", "_profile_id")
 
     def __init__(self, profile_id: bytes, label_sets: bytes) -> None:
         self._profile_id, self._label_sets = profile_id, label_sets
+        self._count = label_sets.count(BETWEEN_SETS) + 1
 
     def __len__(self) -> int:
-        return self._label_sets.count(BETWEEN_SETS) + 1
+        return self._count
 
     def __iter__(self) -> Iterator[str]:
         prefix, _, last = id_text(self._profile_id).rpartition("-")
