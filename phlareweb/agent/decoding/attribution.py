@@ -23,6 +23,9 @@ UNKNOWN_THREADS = 0
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
 MAX_UNSAMPLED_NS = 200_000_000
+#: The time of a route without samples is carried over for this many intervals of a second, and then reported with the
+#: route's next call. Otherwise a rare, cheap route would seem to cost nothing.
+_MAX_CARRIED_INTERVALS = 30
 #: A thread that has waited this long is less likely to be the caller than one that ran recently.
 _LONG_IDLE_NS = 1_000_000_000
 _UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
@@ -88,17 +91,19 @@ class _Account:
         self.sampled: Samples = {}  #: weight and count
         self.previous: Samples = {}
         self.unreported_ns = 0
+        self.carried_intervals = 0
         self.total_ns = 0
         self.has_ended = False
 
-    def settle(self, samples: Samples, name: str | None, is_last: bool, meter: LabelPairs = ()) -> None:
+    def settle(self, samples: Samples, name: str | None, is_due: bool, meter: LabelPairs = ()) -> None:
         """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
 
-        If no stack was sampled, the time is carried over to the next call, unless ``is_last`` is set or too much time
+        If no stack was sampled, the time is carried over to the next call, unless ``is_due`` is set or too much time
         has accumulated.
         """
         is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
-        if not self.unreported_ns or not (self.sampled or is_overdue or is_last):
+        if not self.unreported_ns or not (self.sampled or is_overdue or is_due):
+            self.carried_intervals += bool(self.unreported_ns)
             return
         sampled = self.sampled
         if not sampled and not is_overdue:
@@ -109,7 +114,7 @@ class _Account:
         shares = divide(self.unreported_ns, [weight for weight, _ in sampled.values()])
         for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
             add_sample(samples, key, share_ns, count)
-        self.previous, self.sampled, self.unreported_ns = sampled, {}, 0
+        self.previous, self.sampled, self.unreported_ns, self.carried_intervals = sampled, {}, 0, 0
 
 
 class CpuAttribution:
@@ -150,7 +155,8 @@ class CpuAttribution:
         """
         samples: Samples = {}
         if (unknown := self._threads.pop((UNKNOWN_THREADS, ()), None)) is not None:
-            unknown.settle(samples, None, is_last=True)
+            unknown.settle(samples, None, is_due=True)
+        running = {meter for _, meter in self._threads if meter}
         for (thread, meter), account in list(self._threads.items()):
             if meter or (account.has_ended and account.total_ns < SHORT_THREAD_NS):
                 pool = self._pools[names.get(thread), meter]
@@ -162,5 +168,6 @@ class CpuAttribution:
             if meter or account.has_ended:
                 del self._threads[thread, meter]
         for (name, meter), pool in self._pools.items():
-            pool.settle(samples, name, is_last, meter)
+            is_late = meter in running and pool.carried_intervals >= _MAX_CARRIED_INTERVALS
+            pool.settle(samples, name, is_last or is_late, meter)
         return samples

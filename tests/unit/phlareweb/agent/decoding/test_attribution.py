@@ -83,6 +83,16 @@ def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() 
     assert (stack[0][0], dict(labels)["route"], values[0], others) == ("[not sampled]", "/ping", MS, [])
 
 
+def test_a_cheap_route_without_samples_is_reported_with_a_later_call() -> None:
+    cpu, reported = CpuAttribution(), {}
+    for interval in range(200):
+        if interval in (0, 20, 50, 60, 150):
+            cpu.add_time(1, MS, meter=(("route", "/ping"),))
+        if found := milliseconds(cpu.take(NAMES, is_last=False)):
+            reported[interval] = found
+    assert reported == {50: {"[not sampled]": 3}, 150: {"[not sampled]": 2}}
+
+
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
     cpu = CpuAttribution()
     cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
