@@ -31,6 +31,8 @@ _COMMON_DEVIATIONS: Final = 3.0
 #: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
 #: handlers are noisier and weigh less.
 _FULL_VOTE: Final = 0.05
+#: A busy machine slows some code up to this many times as much as most, depending on its use of the CPU's caches.
+_UNEVEN_MACHINE: Final = 2.0
 #: The number of unchanged handlers that suffice to show the machine's speed.
 _LEAST_STEADY: Final = 3
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
@@ -90,7 +92,8 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE)
+    of_machine = np.where(signs * shared > 0, _UNEVEN_MACHINE * shared, shared)
+    is_own = signs * (changes - of_machine) >= math.log1p(LEAST_CHANGE)
     least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
     significant: I64 = signs * (signs * changes >= least)
     return significant

@@ -26,6 +26,8 @@ _SAMPLE_NS: Final = 10e6
 _LEVEL: Final = 1e-4
 #: Garbage collection runs wherever an object is allocated, and takes many samples in a row.
 _COLLECTION: Final = "[garbage collection]"
+#: A module's code runs once per process. :class:`WorkSpread` cannot show that: most stacks have a root of this name.
+_MODULE: Final = "<module>"
 _PERIODS: Final = 8
 #: New work of the whole service must be sampled in handlers that have this fraction of the calls.
 _MOST_CALLS: Final = 0.75
@@ -78,6 +80,6 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Ca
 def _by_function(values: PathValues) -> dict[str, float]:
     found: dict[str, float] = defaultdict(float)
     for path, value in values.items():
-        if path.leaf.function != _COLLECTION:
+        if path.leaf.function != _COLLECTION and path.own.function != _MODULE:
             found[path.own.function] += value
     return found

@@ -84,7 +84,8 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
         return Proposal(CallComparison(tuple(new), skipped))
     handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
     changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change), *new)
-    common = 0.0 if any(one.handler == WHOLE_SERVICE for one in changes) else _cpu_factor(left, right) - 1
+    is_reported = any(one.handler == WHOLE_SERVICE and Measure.CPU in one.sizes for one in changes)
+    common = 0.0 if is_reported else _cpu_factor(left, right) - 1
     limits = {
         _COMMON_RISE.format(100 * common): common >= _NOTED_RISE,
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),

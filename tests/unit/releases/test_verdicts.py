@@ -205,10 +205,26 @@ def test_routes_that_got_faster_do_not_inflate_the_size_of_a_regression() -> Non
     assert (slower["name"], slower["points"]) == ("/a", pytest.approx(100 * 4 / 88, rel=0.2))
 
 
-def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned() -> None:
-    found = verdict(released(on_machine(WIDE, 1.22), WIDE))
+@pytest.mark.parametrize("busy", [1, 3])
+def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned(busy: float) -> None:
+    found = verdict(released(on_machine(WIDE, 1.22), WIDE, busy=busy))
     assert found["verdict"] == "equal"
     assert re.match(r"Most routes and tasks take (19|2\d) % more CPU time", found["caveat"])
+
+
+def test_a_machine_that_slows_some_routes_more_than_others_is_rarely_blamed_on_the_release() -> None:
+    factors = 1.0, 1.1, 1.15, 1.18, 1.25  # of a Wagtail site whose host became busy
+    slowed = [on_machine([view], factor)[0] for view, factor in zip(WIDE, factors, strict=True)]
+    # With only five routes, sampling noise sometimes hides much of the common change.
+    assert sum(verdict(released(slowed, WIDE, seed=seed))["verdict"] != "equal" for seed in range(1, 13)) <= 2
+
+
+@pytest.mark.parametrize("library", ["_handle_fromlist", "compile"])
+def test_a_module_that_the_first_request_imports_is_not_new_work(library: str) -> None:
+    traffic = released(on_machine(WIDE, 1.15), WIDE)
+    first = plus(replace(WIDE[0], per_second=0.1), Work("<module>", 5, 1000, library=library))
+    serve(traffic, (SECONDS, SECONDS + 10), [first], replay=True, version="2")
+    assert verdict(traffic)["handlers"] == []
 
 
 def test_a_busy_host_is_mentioned() -> None:
