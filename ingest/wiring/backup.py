@@ -70,7 +70,7 @@ def mark_copy_as_older() -> None:
     If that copy is later restored, by any method, the server brings it up to date from the bucket. Raises BucketError
     and django.db.DatabaseError.
     """
-    bucket = blocks_bucket()
+    bucket = identity_records.upload_bucket()
     if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
         identity_records.advance_sequence(bucket)
 

@@ -12,7 +12,12 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.bucket_metadata import recover_deletions
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
 from ingest.adapters.catalogue.damage_monitor import DamageMonitor
-from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, update_database_identity
+from ingest.adapters.catalogue.identity_records import (
+    advance_sequence,
+    read_pairing,
+    update_database_identity,
+    upload_bucket,
+)
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
@@ -66,7 +71,7 @@ class StorageMaintenance:
         # Access the bucket only if the last check passed. Otherwise a request could hang and block this thread's other
         # tasks.
         if self.is_consistent:
-            bucket = blocks_bucket()
+            bucket = upload_bucket()
             try:
                 renew()
                 if read_pairing(bucket).is_consistent:
@@ -74,6 +79,7 @@ class StorageMaintenance:
                         advance_sequence(bucket)
                     except BucketError as error:  # the bucket may be full, and only retention frees space
                         log.warning("bucket_metadata_not_written", error=str(error))
+                        return read_pairing(bucket).is_consistent
                     return True
             except _UNAVAILABLE as error:
                 problem = str(error)

@@ -10,11 +10,11 @@ import structlog
 from django.conf import settings
 from ulid import ULID
 
+from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, OrmCompaction, OrmMetricCompaction
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
-from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
@@ -54,12 +54,12 @@ def get_compactors() -> Sequence[Compactor]:
     """Return the compactors for profile blocks and for metric blocks."""
     config = settings.INGEST
     scratch = Scratch(config.data_dir / "compaction", config.min_free_disk_bytes)
-    rollups = RollupBuilder(OrmRollups(), blocks_bucket(), config.rollup_labels)
+    rollups = RollupBuilder(OrmRollups(), upload_bucket(), config.rollup_labels)
     metrics = BlockMerger(_new_ulid, OrmMetricRetention().limits, compact_metrics)
     return (
-        Compactor(OrmCompaction(), blocks_bucket(), get_merger(), scratch, LEASE_SECONDS / 5, rollups.make),
+        Compactor(OrmCompaction(), upload_bucket(), get_merger(), scratch, LEASE_SECONDS / 5, rollups.make),
         Compactor(
-            OrmMetricCompaction(), blocks_bucket(), metrics, scratch, LEASE_SECONDS / 5, series_of=listed_metrics
+            OrmMetricCompaction(), upload_bucket(), metrics, scratch, LEASE_SECONDS / 5, series_of=listed_metrics
         ),
     )
 

@@ -11,7 +11,7 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.files.debuginfod import download
 from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.files.symbol_reader import make_symbols
@@ -40,7 +40,7 @@ def can_read() -> bool:
 
 def get_uploads() -> DebugUploads:
     """Return the service that receives debug information uploads."""
-    return once("debug_uploads", lambda: DebugUploads(OrmDebugFiles(), blocks_bucket(), _now_ms, _send))
+    return once("debug_uploads", lambda: DebugUploads(OrmDebugFiles(), upload_bucket(), _now_ms, _send))
 
 
 def read(tenant: str, build_id: str) -> None:

@@ -18,7 +18,13 @@ from ingest.adapters.catalogue.catalogue_rebuild import (
     discard_interrupted_compactions,
     rebuild_catalogue,
 )
-from ingest.adapters.catalogue.identity_records import advance_sequence, new_id, read_pairing, update_database_identity
+from ingest.adapters.catalogue.identity_records import (
+    advance_sequence,
+    new_id,
+    read_pairing,
+    update_database_identity,
+    upload_bucket,
+)
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
@@ -91,7 +97,7 @@ def synchronize() -> Pairing:
     The repairs are: updating an outdated database, ending an incident whose cause is gone, pairing a new database with
     its bucket, and copying new deletions, revocations and retention settings to the bucket.
     """
-    bucket = blocks_bucket()
+    bucket = upload_bucket()
     pairing = recover_if_behind()
     if pairing.incident is Incident.STALE_RETENTION and not bucket_metadata.retention_differences(bucket):
         update_database_identity(has_stale_retention=False)

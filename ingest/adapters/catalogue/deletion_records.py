@@ -13,9 +13,8 @@ from django.db.models import QuerySet
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.bucket_metadata import write_deletions
-from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing
+from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, upload_bucket
 from ingest.adapters.catalogue.retention_preview import database_now_ns
-from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.database import rows_of
 from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.types import Actor
@@ -86,7 +85,7 @@ def _copy_to_bucket() -> None:
     """Back up new deletions to the bucket. If the backup fails, the deletions still apply, and a worker
     retries later.
     """
-    bucket = blocks_bucket()
+    bucket = upload_bucket()
     try:
         pairing = read_pairing(bucket)
         if pairing.bucket is None or not pairing.is_own_bucket:

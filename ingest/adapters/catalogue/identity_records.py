@@ -120,7 +120,7 @@ def worker_variables() -> Sequence[str]:
 
 
 def upload_bucket() -> Bucket:
-    """Return the bucket for uploads of new data."""
+    """Return the bucket for all writes, except those that restore or accept a bucket without an identity."""
     bucket = blocks_bucket()
     return _MountedBucket(Path(storages[BLOCKS_ALIAS].location)) if isinstance(bucket, LocalBucket) else bucket
 
@@ -132,15 +132,13 @@ class _MountedBucket(LocalBucket):
     disk, and those blocks would be lost when the volume is mounted again.
     """
 
-    def put(self, key: str, source: bytes | Path) -> int:
-        """Store an object. Raises BucketError."""
+    def _check_writable(self) -> None:
         if not self.exists(IDENTITY_KEY):
             with database(lambda message: BucketError(message, transient=True)):
                 is_paired = bool(database_identity().bucket_id)
             # a worker may have paired the database and the bucket in the meantime
             if is_paired and not self.exists(IDENTITY_KEY):
                 raise BucketError(Incident.BUCKET_MISSING.message, transient=True)
-        return super().put(key, source)
 
 
 def _decode(content: bytes) -> BucketIdentity:

@@ -14,8 +14,7 @@ from django.contrib.auth import get_user_model
 from django.db import DatabaseError, transaction
 
 from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Role, Scope
-from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing
-from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, upload_bucket
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants import membership_records, token_records
 from ingest.administration.identity import GRANTS_KEY, Incident, Pairing
@@ -57,7 +56,7 @@ def write_revocations_on_commit() -> None:
     """Update the bucket's record after the current transaction. If that fails, a worker retries later."""
 
     def write() -> None:
-        bucket = blocks_bucket()
+        bucket = upload_bucket()
         try:
             write_revocations(bucket, read_pairing(bucket))
         except (StorageError, DatabaseError) as error:

@@ -204,9 +204,13 @@ class LocalBucket:
         while not place.is_dir():
             missing.append(place)
             place = place.parent
+        self._check_writable()  # after the loop, so that folders which vanish later are not recreated
         for each in reversed(missing):
             each.mkdir(exist_ok=True, parents=True)
             fsync_dir(each.parent)
+
+    def _check_writable(self) -> None:
+        """Let a subclass reject a write by raising BucketError."""
 
     def _remove_empty(self, folder: Path) -> None:
         with suppress(OSError):

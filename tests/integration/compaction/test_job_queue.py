@@ -44,6 +44,8 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
     for number in range(3):
         made.upload(PROFILES, f"ingester-{number}")
     for module in (compaction, catalogue, installation):
+        monkeypatch.setattr(module, "upload_bucket", lambda: made.bucket)
+    for module in (catalogue, installation):
         monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
     monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # these blocks have nothing to roll up
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)

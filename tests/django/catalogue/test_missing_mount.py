@@ -1,0 +1,39 @@
+"""A bucket whose volume disappears in the middle of an operation is not recreated on the disk below it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from django.db import connection
+
+from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.administration.identity import Incident
+from ingest.wiring import installation
+from ingest.wiring.catalogue import StorageMaintenance
+
+pytestmark = pytest.mark.django_db
+
+
+@pytest.mark.parametrize("operation", [StorageMaintenance.prepare_retention, StorageMaintenance.check])
+def test_a_volume_that_is_lost_after_its_identity_was_read(settings: Any, tmp_path: Path, operation: Any) -> None:
+    mount_point, volume = tmp_path / "bucket", tmp_path / "volume"
+    blocks = {**settings.STORAGES["blocks"], "OPTIONS": {"location": str(mount_point)}}
+    settings.STORAGES = {**settings.STORAGES, "blocks": blocks}
+    maintenance = StorageMaintenance()
+    maintenance.is_consistent = installation.synchronize().is_consistent
+
+    def unmount(execute: Any, sql: str, *arguments: Any) -> Any:
+        if "ingest_installationrecord" in sql and not volume.exists():
+            mount_point.rename(volume)
+            mount_point.mkdir()
+        return execute(sql, *arguments)
+
+    with connection.execute_wrapper(unmount):
+        may_proceed = operation(maintenance)
+
+    assert read_pairing(blocks_bucket()).incident is Incident.BUCKET_MISSING
+    assert not list(mount_point.iterdir())
+    assert not may_proceed
