@@ -13,6 +13,7 @@ from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 #: A predicate that takes the sources that have not responded, and returns whether the remaining sources have every
 #: acknowledged write.
@@ -150,10 +151,10 @@ class Catalogue(Protocol):
 class PairRunner(Protocol):
     """Runs two independent reads, possibly at the same time."""
 
-    def __call__(self, first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]:
+    def __call__(self, first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
         """Return both results. If both reads fail, the first one's exception is raised."""
 
 
-def in_turn(first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]:
+def in_turn(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
     """Implement :class:`PairRunner` on the calling thread."""
     return first(), second()

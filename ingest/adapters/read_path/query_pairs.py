@@ -14,9 +14,10 @@ from ingest.adapters.read_path.priority import is_in_background
 from ingest.reading.progress import NO_PROGRESS, reporting_progress
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 
-def at_once(first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]:
+def at_once(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
     """Implement :class:`~ingest.querier.ports.PairRunner` with one more thread, which ends before this returns."""
     # Background checks should leave a worker thread free, and another thread would not see an open transaction.
     if is_in_background() or connection.in_atomic_block:

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cache, partial
 from typing import Final
 
 import numpy as np
@@ -40,7 +41,7 @@ from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.releases.calls.coverage import HandlerSteps, Mask, covered_by_metric, covered_by_profile
 from ingest.releases.calls.irregular import irregular_processes, selecting
 from ingest.releases.calls.metric import MIN_STEP_MS, CallMetric, CounterSource
-from ingest.releases.calls.steps import aligned_totals, origin_ms
+from ingest.releases.calls.steps import LONG_RANGE_MS, aligned_totals, origin_ms
 from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_SECOND, NS_PER_MS
 
@@ -148,12 +149,20 @@ class CallCounts:
         if lacking:
             return replace(reader.empty, problem=_lacks(lacking))
         process_labels = sorted({*counted_names, *by} - CALL_LABELS)
-        processes = reader.processes(matchers, process_labels, counted_names & NAMING_LABELS)
+        summed_labels = sorted({LABEL_SERVICE_NAME, *by} - CALL_LABELS)
         types = [one for one in dict.fromkeys((sel.profile_type, CALL_DURATION, *also)) if one is not None]
-        parts = _parts(processes, process_labels, sorted({LABEL_SERVICE_NAME, *by} - CALL_LABELS))
-        each = [
-            reader.lines([CALLS, *types], (*matchers, *own), (*names, *sorted(CALL_LABELS))) for own, names in parts
-        ]
+
+        @cache
+        def read(own: tuple[Matcher, ...], *names: str) -> dict[ProfileType, list[_Line]]:
+            return reader.lines([CALLS, *types], (*matchers, *own), (*names, *sorted(CALL_LABELS)))
+
+        find_processes = partial(reader.processes, matchers, process_labels, counted_names & NAMING_LABELS)
+        if sel.end_ms - sel.start_ms >= LONG_RANGE_MS:
+            # Usually all processes are regular. Their sum is read from roll-ups while the workers search the blocks.
+            processes, _ = self._querier.both(find_processes, lambda: read((), *summed_labels))
+        else:
+            processes = find_processes()
+        each = [read(own, *names) for own, names in _parts(processes, process_labels, summed_labels)]
         lines = {kind: [line for part in each for line in part[kind]] for kind in each[0]}
         if not (calls := lines[CALLS]):
             return None
