@@ -5,7 +5,8 @@ as fast as the server accepts it, so compaction is planned every 30 seconds. All
 query is timed once, for a service that was not queried before, and totals are compared with what was sent.
 
 The CPU time includes the last flush and the merges that follow an hour after the data. A second server gets a tenth of
-the workers. It has only two whole services, so both servers then run the same queries for those two, alternately.
+the workers. It has only two whole services, so both servers then run the same queries for those two. The servers take
+turns at pushes and at queries, because the speed of a shared machine changes within minutes.
 """
 
 from __future__ import annotations
@@ -22,8 +23,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, contextmanager
-from itertools import takewhile
+from itertools import islice, takewhile
 from pathlib import Path
+from statistics import fmean, median
 from typing import NamedTuple
 from urllib.parse import urlencode
 
@@ -152,10 +154,11 @@ class Replay:
             "list of services": Query("/overview", 1000, self._range),
         }
 
-    def run(self, name: str, service: str) -> tuple[float, bytes]:
-        """Return the milliseconds that a query takes, and its response."""
+    def run(self, name: str, service: str, skipped_seconds: int = 0) -> tuple[float, bytes]:
+        """Return the milliseconds that a query takes, and its response. Its range starts ``skipped_seconds`` late."""
         query = self.queries(service)[name]
-        path, started = f"{query.path}?{urlencode(query.parameters)}", time.perf_counter()
+        starts = {key: self._range["from"] + 1000 * skipped_seconds for key in query.parameters if key.endswith("from")}
+        path, started = f"{query.path}?{urlencode(query.parameters | starts)}", time.perf_counter()
         status, body, _ = self.cluster.request("GET", path, timeout_seconds=120)
         assert status == 200, (path, status, body[:500])
         return (time.perf_counter() - started) * 1e3, body
@@ -196,10 +199,14 @@ def show_growth(small: Replay, large: Replay, stage: str) -> None:
     for name in small.queries(""):  # as many earlier queries as the other server has had
         small.run(name, "store2")
     for name in _COMPARED_QUERIES:
-        times_ms = [[fleet.run(name, service)[0] for fleet in (small, large)] for service in _COMPARED_SERVICES]
-        few_ms, many_ms = (sum(column) / len(column) for column in zip(*times_ms, strict=True))
-        note = f"{many_ms:.0f} and {few_ms:.0f} ms"
-        show(f"{name}, {stage}: relative to a tenth of the workers", many_ms / few_ms, "x", "<= 1.3", note)
+        first, *later = (
+            [[fleet.run(name, service, skipped)[0] for fleet in (small, large)] for service in _COMPARED_SERVICES]
+            for skipped in range(0, 60, UPLOAD_SECONDS)
+        )
+        few_ms, many_ms = map(fmean, zip(*first, strict=True))
+        title = f"{name}, {stage}: relative to a tenth of the workers"
+        show(f"{title}, first requests", many_ms / few_ms, "x", "<= 1.3", f"{many_ms:.0f} and {few_ms:.0f} ms")
+        show(f"{title}, other ranges", median(many / few for pairs in later for few, many in pairs), "x", "<= 1.3")
 
 
 def server_cpu_seconds(cluster: Cluster) -> Counter[str]:
@@ -233,21 +240,27 @@ def kept_blocks(cluster: Cluster) -> set[str]:
         return {ulid for (ulid,) in database.execute("SELECT ulid FROM ingest_blockrecord WHERE state = 'kept'")}
 
 
-def pushed(cluster: Cluster, uploads: Sequence[Upload], workers: int, minutes: int) -> Replay:
-    """Push the last minutes of a fleet."""
-    start = int(time.time()) - min(60 * minutes, 3540)  # older profiles are rejected
-    replay, began = Replay(cluster, uploads, start, 60 * minutes), time.monotonic()
-    with replay.counting_cpu():
-        replay.push(continuous(start, 60 * minutes, workers))
-        wait_for_compaction(cluster)
-    count = replay.statuses.total()
-    show(f"{workers} workers: rejected uploads", count - replay.statuses[200], "", "<= 0", str(dict(replay.statuses)))
-    capacity = UPLOAD_SECONDS * count / (time.monotonic() - began)
-    show(f"{workers} workers: capacity in real time", capacity, "workers", f">= {workers}")
-    return replay
+def pushed(fleets: Sequence[tuple[Cluster, int]], uploads: Sequence[Upload], minutes: int) -> list[Replay]:
+    """Push the last minutes of fleets with these numbers of workers. They take turns, one minute of data at a time."""
+    start, began = int(time.time()) - min(60 * minutes, 3540), time.monotonic()  # older profiles are rejected
+    replays = {Replay(cluster, uploads, start, 60 * minutes): workers for cluster, workers in fleets}
+    plans = {replay: continuous(start, 60 * minutes, workers) for replay, workers in replays.items()}
+    with ExitStack() as counters:
+        for replay in replays:
+            counters.enter_context(replay.counting_cpu())
+        for _ in range(minutes):
+            for replay, workers in replays.items():
+                replay.push(islice(plans[replay], workers * 60 // UPLOAD_SECONDS))
+        for replay in replays:
+            wait_for_compaction(replay.cluster)
+    statuses = sum((replay.statuses for replay in replays), Counter())
+    show("rejected uploads", statuses.total() - statuses[200], "", "<= 0", str(dict(statuses)))
+    capacity = UPLOAD_SECONDS * statuses.total() / (time.monotonic() - began)
+    show("capacity in real time", capacity, "workers", f">= {sum(replays.values())}")
+    return list(replays)
 
 
-def measure(fleet: Replay, small: Replay | None, replicas: int) -> None:
+def measure(fleet: Replay, small: Replay | None = None, *, replicas: int) -> None:
     fleet.show_queries("heads and blocks")
     if small:
         show_growth(small, fleet, "heads and blocks")
@@ -281,7 +294,9 @@ def measure_deploy(cluster: Cluster, uploads: Sequence[Upload], workers: int) ->
     replay = Replay(cluster, uploads, deployed - 300, seconds)
     plan = ((at, worker, int(at >= deployed)) for at, worker, _ in continuous(deployed - 300, seconds, workers))
     seen: set[str] = set()
-    with ThreadPoolExecutor(1) as background:
+    replay.push(islice(plan, workers * 300 // UPLOAD_SECONDS))
+    history = replay.statuses.total()
+    with replay.counting_cpu(), ThreadPoolExecutor(1) as background:
         pushing = background.submit(replay.push, takewhile(lambda _: not is_done.is_set(), plan))
         while not wait([pushing], timeout=5).done:
             home = json.loads(cluster.request("GET", "/api/v1/attention")[1])
@@ -291,6 +306,8 @@ def measure_deploy(cluster: Cluster, uploads: Sequence[Upload], workers: int) ->
         pushing.result()
     show("rejected uploads", replay.statuses.total() - replay.statuses[200], "uploads", "<= 0")
     show(f"verdicts on {len(seen)} simultaneous deploys", (time.time() - deployed) / 60, "min", "<= 15")
+    cpu_ms = 1e3 * replay.cpu_seconds.total() / (replay.statuses.total() - history)
+    show("server CPU per upload in real time, with the verdicts", cpu_ms, "ms", "")
     show("findings about unchanged releases", sum(one["kind"] == "release" for one in home["findings"]), "", "<= 0")
 
 
@@ -343,11 +360,10 @@ def main() -> None:
         elif options.week:
             measure_week(cluster, uploads, options.workers)
         else:
-            small = None
+            fleets = [(cluster, options.workers)]
             if not options.alone:
-                other = servers.enter_context(running(Path(scratch, "small"), options))
-                small = pushed(other, uploads, options.workers // 10, options.minutes)
-            measure(pushed(cluster, uploads, options.workers, options.minutes), small, options.replicas)
+                fleets.append((servers.enter_context(running(Path(scratch, "small"), options)), options.workers // 10))
+            measure(*pushed(fleets, uploads, options.minutes), replicas=options.replicas)
         peaks = {role: memory.peak_rss // MIB for role, memory in cluster_memory(cluster).items()}
         show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
 
