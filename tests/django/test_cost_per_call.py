@@ -100,6 +100,23 @@ def test_a_route_with_hardly_any_cpu_time_gets_no_verdict() -> None:
     assert [one.change_text.partition(" (")[2] for one in table.rows] == ["not significant)", "too few samples)"]
 
 
+@pytest.mark.parametrize("has_uncounted_pod", [False, True])
+def test_a_long_range_counts_each_call_once(has_uncounted_pod: bool) -> None:
+    traffic = Traffic()
+    for hour, cpu_ms in ((0, 20), (9, 35), (20, 50)):
+        traffic.run((3600 * hour, 3600 * hour + 300), [Route("/cart", 1, cpu_ms)], pod=f"pod-{hour}")
+    calls = traffic.calls("/cart")
+    if has_uncounted_pod:
+        traffic.run((0, 300), [Route("/cart", 1, 500)], (0, 0), pod="old")
+    querier, counts = traffic.stored()
+    sel = Selection((TENANT,), (), CPU, traffic.start_ms, traffic.start_ms + 24 * HOUR_MS)
+    table = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value  # type: ignore[arg-type]
+    [row] = table.rows
+    assert row.per_call.calls == len(calls)
+    assert row.per_call.cpu_ns == pytest.approx(1e6 * fmean(one.cpu_ms for one in calls))
+    assert any("pod=old" in note for note in table.notes) == has_uncounted_pod
+
+
 def test_cpu_time_without_call_counts_is_excluded_from_the_cost_per_call(tmp_path: Path) -> None:
     traffic = Traffic(START_MS).run((0, 1800), [Route("/cart", 1, 20)], pod="a")
     traffic.run((0, 300), [Route("/cart", 1, 500)], (0, 0), pod="old")
