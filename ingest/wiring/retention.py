@@ -10,10 +10,10 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.adapters.write_path.metrics import count_retention
 from ingest.compaction.rollups import rollups_folder
@@ -59,7 +59,7 @@ def _retention(records: RetentionCatalogue, folder_of: Callable[[str], str]) -> 
     config = settings.INGEST
     return Retention(
         records,
-        upload_bucket(),
+        blocks_bucket(),
         held_ns=round(config.held_seconds * 1e9),
         delay_ns=round(config.retention_delay_seconds * 1e9),
         wall_ns=time.time_ns,

@@ -8,7 +8,7 @@ from pathlib import Path
 import structlog
 from django.conf import settings
 
-from ingest.adapters.catalogue.identity_records import upload_bucket
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.files.reader_processes import ReaderLimits, ReaderProcesses
 from ingest.adapters.files.symbol_reader import find_frames
@@ -39,7 +39,7 @@ def get_native_names() -> SymbolCache:
     def build() -> SymbolCache:
         return SymbolCache(
             OrmDebugFiles(),
-            upload_bucket(),
+            blocks_bucket(),
             lambda symbols, places: get_symbol_readers().call(find_frames, symbols, places),
             lambda: time.time_ns() // 1_000_000,
             lambda build_id, problem: log.warning("symbols_not_read", build_id=build_id, problem=problem),

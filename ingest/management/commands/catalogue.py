@@ -9,6 +9,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 from tqdm import tqdm
 
+from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.administration.identity import IncidentError
@@ -47,7 +48,7 @@ class Command(BaseCommand):
         is_put_back = action == "put-back"
         try:
             installation.require_own_bucket(blocks_bucket())
-            was_there = (put_back if is_put_back else quarantine)(blocks_bucket(), block)
+            was_there = (put_back if is_put_back else quarantine)(upload_bucket(), block)
         except (IncidentError, StorageError, DatabaseError) as error:
             raise CommandError(f"{block} was not changed: {error}") from error
         if not was_there:

@@ -204,7 +204,7 @@ class LocalBucket:
         while not place.is_dir():
             missing.append(place)
             place = place.parent
-        self._check_writable()  # after the loop, so that folders which vanish later are not recreated
+        self._check_writable()  # after the loop: a folder may be missing because its volume was just lost
         for each in reversed(missing):
             each.mkdir(exist_ok=True, parents=True)
             fsync_dir(each.parent)

@@ -32,8 +32,9 @@ def test_a_volume_that_is_lost_after_its_identity_was_read(settings: Any, tmp_pa
         return execute(sql, *arguments)
 
     with connection.execute_wrapper(unmount):
-        may_proceed = operation(maintenance)
+        result = operation(maintenance)
 
     assert read_pairing(blocks_bucket()).incident is Incident.BUCKET_MISSING
     assert not list(mount_point.iterdir())
-    assert not may_proceed
+    assert not result
+    assert not maintenance.prepare_retention()
