@@ -13,6 +13,7 @@ from http.cookiejar import CookieJar
 from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, build_opener
+from xml.etree import ElementTree
 
 import pytest
 
@@ -82,8 +83,10 @@ def test_the_database_tests_pass_behind_pgbouncer(databases: Databases, tmp_path
     # A test database could not be dropped, because PgBouncer holds connections to it.
     tests = [f"tests/django/{name}" for name in CORE]
     options = ["-q", "--ds=tests.settings", "--reuse-db", "-p", "no:xdist", "-p", "no:cacheprovider"]
-    said = run(["-m", "pytest", *options, *tests], databases.pooled, tmp_path)
-    assert "skipped" not in said
+    report = tmp_path / "report.xml"
+    run(["-m", "pytest", *options, f"--junit-xml={report}", *tests], databases.pooled, tmp_path)
+    (suite,) = ElementTree.parse(report).getroot()
+    assert suite.get("skipped") == "0"
 
 
 def test_a_forked_process_has_its_own_connections(databases: Databases, tmp_path: Path) -> None:
