@@ -74,6 +74,12 @@ def count_query(start_ns: int, statement: str | None = None, suspended: FrameTyp
 def call_site() -> int:
     """See ``Recorder.call_site``."""
 
+def link_stacks(is_linked: bool, /) -> None:
+    """Set whether the stacks of the greenlet that the calling function switches to continue in its callers.
+
+    The greenlet must share the current context.
+    """
+
 def watch_loop(loop: object, is_running: Callable[[], bool] | None, period_ns: int, is_in_callback: bool, /) -> None:
     """Poll the calling thread's event loop for long callbacks. The caller keeps both objects alive meanwhile."""
 

@@ -1,4 +1,4 @@
-"""Connects the C extension to signals, locks, exceptions, the garbage collector and the allocators."""
+"""Connects the C extension to signals, locks, exceptions, greenlets, the garbage collector and the allocators."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import _thread
 import gc
 import sys
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from typing import Any
@@ -26,6 +27,7 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     _hook_signals()
     _hook_locks(config.lock_label)
     _hook_exceptions()
+    import_hooks.register("sqlalchemy.ext.asyncio", _hook_sqlalchemy_greenlets)
     gc.callbacks.append(_native.on_collection)
     if config.memory:
         _hook_allocators(import_hooks)
@@ -60,6 +62,30 @@ def _hook_exceptions() -> None:
             sys.monitoring.use_tool_id(_MONITORING_TOOL, "phlare")
             sys.monitoring.register_callback(_MONITORING_TOOL, sys.monitoring.events.RAISE, _native.on_raise)
             sys.monitoring.set_events(_MONITORING_TOOL, sys.monitoring.events.RAISE)
+
+
+def _hook_sqlalchemy_greenlets(_module: Any) -> None:
+    """Asynchronous SQLAlchemy works in greenlets, whose own stacks lack the coroutines that await them.
+
+    The sampler cannot follow the parent's frames: some are on a part of the C stack that the greenlet may overwrite.
+    """
+
+    def linking(original: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(original)
+        def resume(*arguments: Any, **keywords: Any) -> Any:
+            try:
+                _native.link_stacks(True)
+                return original(*arguments, **keywords)
+            finally:
+                _native.link_stacks(False)
+                del arguments  # a thrown exception and this frame would form a reference cycle
+
+        return resume
+
+    if (module := sys.modules.get("greenlet")) is not None:
+        for kind in module.greenlet.__subclasses__():
+            if kind.__module__.startswith("sqlalchemy."):
+                kind.switch, kind.throw = linking(kind.switch), linking(kind.throw)
 
 
 def _hook_allocators(import_hooks: ImportHooks) -> None:

@@ -20,7 +20,7 @@ NAME = 2  #: as TEXT; the name of the next thread, task or exception class
 #: Follows its name, file and line table as texts. value: id; count: first line; detail: co_flags; reference: template
 FUNCTION = 3
 DEFINITION = 4  #: reference: id; payload: the value, in marshal's format
-SITE = 5  #: a stack that issues queries; reference: id
+SITE = 5  #: a stack that issues queries or awaits a greenlet; reference: id
 #: A call has ended. value: duration; count: as METER; reference: the duration of nested calls; payload: its failure;
 #: detail: the call was inherited through a fork
 CALL = 6
@@ -99,8 +99,8 @@ class EventDecoder:
     def __init__(self) -> None:
         self.definitions: dict[int, Any] = {0: ()}
         self.current = Interval()  #: has not ended yet
-        self._symbols = SymbolTable(self.definitions)
         self._sites: OrderedDict[int, Stack] = OrderedDict()
+        self._symbols = SymbolTable(self.definitions, self._sites)
         self._texts: list[tuple[bytes, int]] = []
         self._name = ""
         self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
@@ -170,7 +170,7 @@ class EventDecoder:
             if len(self._sites) > _MAX_SITES:
                 self._sites.popitem(last=False)
         elif kind == RESET:
-            self._symbols = SymbolTable(self.definitions)
+            self._symbols = SymbolTable(self.definitions, self._sites)
 
     def _add_event(self, header: Header, payload: bytes) -> None:
         kind, thread, span = header[KIND], header[THREAD], NO_SPAN

@@ -6,13 +6,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.line_tables import line_at
-from phlareweb.agent.delivery.profiles import Frame
+from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.schemas import TRUNCATED
+from phlareweb.agent.stacks import cut
 from phlareweb.agent.template_frames import frame_in
 
 _CO_COROUTINE = 0x80
 _PROFILER_FOLDER = "/phlareweb/agent/"
 _MAX_CACHED_STACKS = 2048
+#: A stack continues in a site if its last location is this value plus the site's id.
+_SITE_MARKER = 0xFFFFFFFF << 32
 
 
 class HashedStack(tuple[Frame, ...]):
@@ -46,9 +49,9 @@ def is_profiler_frame(frame: Frame) -> bool:
 class SymbolTable(dict[int, Frame | None]):
     """Maps the locations that ``native/stacks.c`` describes to frames, or to None for the profiler's own frames."""
 
-    def __init__(self, definitions: Mapping[int, Any]) -> None:
+    def __init__(self, definitions: Mapping[int, Any], sites: Mapping[int, Stack]) -> None:
         self.functions: dict[int, CodeInfo] = {}
-        self._definitions = definitions
+        self._definitions, self._sites = definitions, sites
         self._in_coroutines: set[int] = set()
         self._stacks: dict[bytes, HashedStack] = {}
 
@@ -58,11 +61,13 @@ class SymbolTable(dict[int, Frame | None]):
             if len(self._stacks) >= _MAX_CACHED_STACKS:
                 self._stacks.clear()
             locations = memoryview(payload).cast("Q").tolist()
+            is_linked = bool(locations) and locations[-1] > _SITE_MARKER
+            awaiting = self._sites.get(locations.pop() - _SITE_MARKER, ()) if is_linked else ()
             frames = list(map(self.__getitem__, locations))
             if frames and frames[0] is None:
                 frames[0] = self._frame(locations[0])
-            stack = self._stacks[payload] = HashedStack(filter(None, frames))
-            stack.is_in_coroutine = not self._in_coroutines.isdisjoint(locations)
+            stack = self._stacks[payload] = HashedStack(cut((*filter(None, frames), *awaiting)))
+            stack.is_in_coroutine = is_linked or not self._in_coroutines.isdisjoint(locations)
         return stack
 
     def __missing__(self, location: int) -> Frame | None:

@@ -202,6 +202,15 @@ static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *ar
 
 FUNCTION(call_site) { return PyLong_FromUnsignedLong(calling_site()); }
 
+FUNCTION(link_stacks) {
+    if (!is_recording) return Py_NewRef(Py_None);
+    uint32_t site = arguments == Py_True ? calling_site() : 0;
+    log_lock();
+    link_stacks(site);
+    log_unlock();
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(watch_loop) {
     PyObject *loop, *is_running;
     long long period_ns;
@@ -296,6 +305,7 @@ static PyMethodDef methods[] = {
     METHOD(begin_call, METH_O),
     METHOD(count_query, METH_FASTCALL),
     METHOD(call_site, METH_NOARGS),
+    METHOD(link_stacks, METH_O),
     METHOD(watch_loop, METH_VARARGS),
     METHOD(unwatch_loop, METH_O),
     METHOD(watch_tasks, METH_VARARGS),

@@ -3,6 +3,7 @@
  * A code object may be freed before the uploader decodes the log, so its names and line table are copied into the log
  * when it is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction. With
  * the id 0, the other half is the definition of a template's line, or 0 for the frames that were cut from a deep stack.
+ * With the id SITE_MARKER, it is the site in which a greenlet's stack continues.
  */
 #include "stacks.h"
 
@@ -20,6 +21,9 @@ enum { FUNCTION_SLOTS = 1 << 13, INTERVALS_PER_RESET = 60 };
  * unlikely to be freed, so its code object is read only once per interval. */
 enum { LONG_LIVED_INTERVALS = 2 };
 
+#define SITE_MARKER UINT32_MAX /* as in `decoding/symbols.py` */
+enum { LINK_BITS = 8 };
+
 struct function {
     uintptr_t code;
     uint32_t fingerprint; /* tells a new code object from a freed one at the same address */
@@ -33,13 +37,16 @@ PyTypeObject *call_type;
 static _Atomic uintptr_t renderers[MAX_RENDERERS];
 static struct function *functions;
 static uint32_t function_count, intervals;
+/* By the context that a running greenlet shares with its parent. After a collision, one greenlet has no callers. */
+static struct link { uintptr_t context, parent_frame; uint32_t site, generation; } links[1 << LINK_BITS];
 
 /* Scratch space, protected by the lock: a signal handler may run on a small stack. */
 static struct frame { uintptr_t code, instruction; uint32_t template_line; bool is_generator; } frames[MAX_FRAMES];
 static int depth; /* of the stack. The last ROOT_FRAMES entries of `frames` are a ring of the outermost frames. */
 static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
-static uint64_t locations[MAX_FRAMES];
+static uint32_t linked_site;
+static uint64_t locations[MAX_FRAMES + 1];
 
 void add_renderer(PyObject *code) {
     int index = 0;
@@ -65,6 +72,7 @@ void begin_stack(enum access access) {
     if (function_count > FUNCTION_SLOTS / 2) stacks_reset();
     begin_peeking(access);
     depth = 0;
+    linked_site = 0;
 }
 
 void add_frame(const char *frame) {
@@ -188,6 +196,7 @@ static int resolve_frames(void) {
         uint32_t line = log_definition(frame->template_line);
         locations[resolved++] = line ? line : (uint64_t)function->id << 32 | (uint32_t)Py_MAX(offset, 0);
     }
+    if (linked_site) locations[resolved++] = (uint64_t)SITE_MARKER << 32 | linked_site;
     return resolved;
 }
 
@@ -224,9 +233,18 @@ struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context) {
     return event;
 }
 
+void link_stacks(uint32_t site) {
+    uintptr_t context = word_at(PyThreadState_Get(), layout.thread_context);
+    if (!context) return;
+    links[hash_bits(context, LINK_BITS)] = (struct link){context, (uintptr_t)own_frame(), site, log_generation};
+}
+
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {
     begin_stack(access);
     uintptr_t frame = peek_innermost_frame(state), context = peek_context(state);
+    const struct link *link = &links[hash_bits(context, LINK_BITS)];
+    if (link->context == context && link->generation == log_generation && link->parent_frame != frame)
+        linked_site = link->site;
     return add_frames_from(frame) ? end_stack(kind, thread, context) : NULL;
 }
 

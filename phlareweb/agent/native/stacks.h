@@ -25,6 +25,8 @@ uint32_t template_line_of(const char *frame); /* the definition of the node that
 void stacks_reset(void); /* forgets all functions */
 void stacks_expire(void);
 void forget_function(uintptr_t code);
+/* The running function switches to a greenlet, whose stacks continue in `site`. 0 ends that. Needs the GIL. */
+void link_stacks(uint32_t site);
 /* Appends an event with the stack, labels, call and span of `state`, which may be NULL or belong to another thread.
  * Returns NULL if the stack is inconsistent or the log is full. */
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access);

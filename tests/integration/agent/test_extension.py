@@ -101,6 +101,17 @@ def test_a_suspended_greenlet_has_wall_time(receiver: ProfileReceiver) -> None:
     assert receiver.total("wall", "pause", task="poll-_") > 0.5e9 * WAIT_SECONDS
 
 
+def test_work_in_the_greenlets_of_sqlalchemy_has_the_coroutine_that_awaits_it(receiver: ProfileReceiver) -> None:
+    seconds = json.loads(receiver.profile([sys.executable, "recorded.py", "orm_greenlets"]).stdout)
+    wait_for(lambda: receiver.total("queries") == 20, 30, "the last upload arrives")
+
+    for caller, expected in seconds.items():
+        inside = [one for one in receiver.select("cpu", "hydrate") if one in receiver.select("cpu", caller)]
+        assert sum(one.value for one in inside) / 1e9 == pytest.approx(expected, rel=0.35), caller
+    for one in (*receiver.select("cpu", "compute"), *receiver.select("queries")):
+        assert one.functions.count("orm_greenlets") == 1, one.functions
+
+
 def test_a_growing_string_counts_once_and_rapid_allocations_are_estimated(receiver: ProfileReceiver) -> None:
     # Without sanitizers, whose realloc always copies.
     receiver.profile([sys.executable, "recorded.py", "memory"], "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")

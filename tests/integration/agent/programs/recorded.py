@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import json
 import os
 import signal
 import sys
@@ -87,6 +88,40 @@ def greenlets():
     both = [gevent.spawn(pause), gevent.spawn(pause)]
     both[0].name = "poll-1"
     gevent.joinall(both)
+
+
+def orm_greenlets():
+    """Two tasks take turns inside SQLAlchemy's greenlets. Prints the CPU seconds of each."""
+    from sqlalchemy import exc, text
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    engine, seconds = create_async_engine("sqlite+aiosqlite://"), {}
+
+    def hydrate(session, statement, each):
+        total = 0
+        for _ in range(10):
+            with contextlib.suppress(exc.OperationalError):
+                session.execute(text(statement))
+            start = time.thread_time()
+            compute(each)
+            total += time.thread_time() - start
+        return total
+
+    async def after_results():
+        async with AsyncSession(engine) as session:
+            seconds["after_results"] = await session.run_sync(hydrate, "SELECT 1", 0.12)
+        compute(0.1)
+
+    async def after_errors():
+        async with AsyncSession(engine) as session:
+            seconds["after_errors"] = await session.run_sync(hydrate, "SELECT missing", 0.06)
+
+    async def main():
+        await asyncio.gather(after_results(), after_errors())
+        await engine.dispose()
+
+    asyncio.run(main())
+    print(json.dumps(seconds))
 
 
 def append():
