@@ -17,6 +17,7 @@ from ingest.releases.analysis.call_changes import Cause
 #: A function is named only if it accounts for this fraction of the growth.
 _LEAST_OF_GROWTH: Final = 0.25
 _STATEMENT_FILE: Final = "<sql>"
+_COLLECTION: Final = "[garbage collection]"
 #: The functions of importlib that an import statement calls.
 _IMPORT: Final = ("_find_and_load", "_handle_fromlist")
 
@@ -27,6 +28,7 @@ class CodePath(NamedTuple):
     own: CallSite  #: the innermost application code, or ``NO_SITE``
     called: str  #: the function that ``own`` calls; empty if ``own`` is the leaf
     leaf: CallSite
+    is_collection: bool = False  #: ``leaf`` triggered a garbage collection; only CPU stacks show that
 
 
 #: Values per call.
@@ -35,15 +37,18 @@ PathValues = Mapping[CodePath, float]
 
 def path_values(profile: StackProfile, calls: float) -> PathValues:
     """Sum a profile that has its locations by :class:`CodePath`, and divide by ``calls``."""
-    symbols, leaves = profile.symbols, np.flatnonzero(profile.node_self)
+    symbols, sampled = profile.symbols, np.flatnonzero(profile.node_self)
+    is_collection = [one.function == _COLLECTION for one in node_sites(symbols, sampled)]
+    leaves = np.where(is_collection, symbols.node_parent[sampled], sampled)
     own = nearest_own(symbols)[leaves]
     called = np.where((own > 0) & (own != leaves), leaves, 0)
     while (is_deeper := (called > 0) & (symbols.node_parent[called] != own)).any():
         called[is_deeper] = symbols.node_parent[called[is_deeper]]
     found: dict[CodePath, float] = defaultdict(float)
     owns, callees, ends = (node_sites(symbols, nodes) for nodes in (own, called, leaves))
-    for site, callee, leaf, value in zip(owns, callees, ends, profile.node_self[leaves].tolist(), strict=True):
-        found[CodePath(site, callee.function, leaf)] += value / max(calls, 1.0)
+    paths = map(CodePath, owns, (one.function for one in callees), ends, is_collection)
+    for path, value in zip(paths, profile.node_self[sampled].tolist(), strict=True):
+        found[path] += value / max(calls, 1.0)
     return dict(found)
 
 

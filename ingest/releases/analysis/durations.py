@@ -69,6 +69,13 @@ def quantile_signs(left: CallSide, right: CallSide, q: float, least_change: floa
     return signs
 
 
+def median_factor(left: CallSide, right: CallSide) -> float:
+    """Return the factor by which the duration of the median handler has changed, or 1 if durations are unknown."""
+    before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)
+    is_known = (before > 0) & (after > 0)
+    return float(np.median(after[is_known] / before[is_known])) if is_known.any() else 1.0
+
+
 def host_factors(left: CallSide, right: CallSide) -> F64:
     """Return, for each handler, the factor by which the median of the other handlers' durations has changed."""
     before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)

@@ -24,8 +24,6 @@ _LEAST_ADDED: Final = 0.08
 _SAMPLE_NS: Final = 10e6
 #: The significance level. It allows for a hundred functions.
 _LEVEL: Final = 1e-4
-#: Garbage collection runs wherever an object is allocated, and takes many samples in a row.
-_COLLECTION: Final = "[garbage collection]"
 #: A module's code runs once per process. :class:`WorkSpread` cannot show that: most stacks have a root of this name.
 _MODULE: Final = "<module>"
 _PERIODS: Final = 8
@@ -80,6 +78,7 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Ca
 def _by_function(values: PathValues) -> dict[str, float]:
     found: dict[str, float] = defaultdict(float)
     for path, value in values.items():
-        if path.leaf.function != _COLLECTION and path.own.function != _MODULE:
+        # Garbage collection runs wherever an object is allocated, and takes many samples in a row.
+        if not path.is_collection and path.own.function != _MODULE:
             found[path.own.function] += value
     return found

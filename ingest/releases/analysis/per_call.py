@@ -14,7 +14,13 @@ from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
 from ingest.releases.analysis.call_totals import CallSide, Mask
 from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
-from ingest.releases.analysis.durations import LEAST_CHANGE, duration_signs, host_factors, least_change_ns
+from ingest.releases.analysis.durations import (
+    LEAST_CHANGE,
+    duration_signs,
+    host_factors,
+    least_change_ns,
+    median_factor,
+)
 from ingest.releases.analysis.exact_counts import failure_signs, query_signs, replayed
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.significance import COUNT_LEVEL, fisher_p_value
@@ -58,6 +64,8 @@ class Proposal:
     host_factors: dict[Handler, float] = field(default_factory=dict)
     #: Insignificant increases in CPU time, see :mod:`ingest.releases.analysis.new_work`. The whole service is first.
     suspects: tuple[HandlerChange, ...] = ()
+    #: The median of the factors by which the handlers' durations changed.
+    duration_factor: float = 1.0
 
 
 def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
@@ -93,7 +101,8 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
     }
     suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
     comparison = CallComparison(changes, skipped, limits=tuple(compress(limits, limits.values())))
-    return Proposal(comparison, dict(zip(handlers, host_factors(left, right).tolist(), strict=True)), suspects)
+    hosts = dict(zip(handlers, host_factors(left, right).tolist(), strict=True))
+    return Proposal(comparison, hosts, suspects, median_factor(left, right))
 
 
 def _too_few(before: float, after: float) -> str:

@@ -21,7 +21,10 @@ StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 _MOST_TRACED: Final = 10
 #: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
 _UNEVEN: Final = 1.5
+#: A line's waiting is not the whole service's if this fraction of it is reported for single handlers.
+_REPORTED: Final = 0.8
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
+_EVEN_RISE: Final = "No line of your code accounts for the service's added CPU time; a slower machine can cause it too."
 _BUSY_HOST: Final = (
     "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
     "so smaller changes in duration were not judged."
@@ -55,8 +58,8 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
             traced += 1
             has_budget = traced <= _MOST_TRACED or one.handler == WHOLE_SERVICE
             change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
-            if change is None and sign > 0 and one.handler == WHOLE_SERVICE and one.left.duration_ns:
-                limits += (_BUSY_HOST.format((one.right.duration_ns or 0) / one.left.duration_ns),)
+            if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
+                change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
         found.append(
             change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
         )
@@ -68,8 +71,10 @@ def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison
     if not comparison.changes:
         return comparison
     first, rest = comparison.changes[:_MOST_TRACED], comparison.changes[_MOST_TRACED:]
-    traced = (replace(one, causes={**one.causes, **dict(_causes(one, read))}) for one in first)
-    return replace(comparison, changes=(*traced, *rest))
+    traced = [replace(one, causes={**one.causes, **dict(_causes(one, read))}) for one in first]
+    is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
+    limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
+    return replace(comparison, changes=(*traced, *rest), limits=limits)
 
 
 def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
@@ -86,6 +91,19 @@ def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:
     """Return whether ``one`` is the whole service, and single handlers account for much of its change in duration."""
     explained = sum(other.sizes.get(Measure.DURATION, 0.0) for other in others)
     return one.handler == WHOLE_SERVICE and explained / one.sizes[Measure.DURATION] >= 0.5
+
+
+def _repeats_wait(service: HandlerChange, others: Sequence[HandlerChange], read: StackReader) -> bool:
+    """Return whether the service waits on a line that runs almost only in handlers that are reported for it."""
+    if (cause := service.causes.get(Measure.DURATION)) is None:
+        return False
+
+    def wait_ns(one: HandlerChange) -> float:
+        _, wall = read(one.handler, Measure.DURATION)
+        return one.right.calls * sum(ns for path, ns in wall.items() if path.own == cause.site)
+
+    reported_ns = sum(wait_ns(one) for one in others if one.causes.get(Measure.DURATION) == cause)
+    return reported_ns >= _REPORTED * wait_ns(service)
 
 
 def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: StackReader) -> HandlerChange | None:

@@ -54,10 +54,11 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
     floor_ns = _UNSAMPLED_NS / long.mean.calls
     all_cpu_ns = sum(long.cpu.values()) + floor_ns
 
-    def least_wall_ns(cpu_ns: float) -> float:
+    def least_wall_ns(path: CodePath) -> float:
+        cpu_ns = long.cpu.get(path, 0.0) + long.cpu.get(path._replace(is_collection=True), 0.0)
         return max(_BLOCKING * (cpu_ns + floor_ns), _BLOCKING_IF_HOT * cpu_ns * cpu_ns / all_cpu_ns)
 
-    blocking = {one: ns for one, ns in long.wall.items() if ns >= least_wall_ns(long.cpu.get(one, 0.0))}
+    blocking = {one: ns for one, ns in long.wall.items() if ns >= least_wall_ns(one)}
     before, after = _by_functions(short.wall), _by_functions(blocking)
     growth = {one: after[one] - before[one] for one in after}
     grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _LEAST_LIBRARY_NS)]

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from phlareweb.agent.schemas import GARBAGE_COLLECTION
 from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.pprof_model import Profile, Sample
 
@@ -39,6 +40,7 @@ class Work:
     raises: str = ""
     chance: float = 1
     library: str = "dumps"
+    is_collection: bool = False  #: the profiler marks garbage collection only in CPU stacks
 
     @property
     def stack(self) -> tuple[Frame, ...]:
@@ -80,8 +82,9 @@ def serve(
                     cpu_ns, wait_ns = (1e6 * one * rng.uniform(0.7, 1.3) for one in (work.cpu_ms, work.wait_ms))
                     wall_ns = cpu_ns + wait_ns + (cpu_ns + 1e6) * (busy - 1) * rng.expovariate(1)
                     took_ns += wall_ns
-                    for name, time_ns in (("process_cpu", cpu_ns), ("wall", wall_ns)):
-                        records.append((name, work.stack, int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS, 0))
+                    cpu_stack = (*work.stack, GARBAGE_COLLECTION) if work.is_collection else work.stack
+                    for name, stack, time_ns in (("process_cpu", cpu_stack, cpu_ns), ("wall", work.stack, wall_ns)):
+                        records.append((name, stack, int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS, 0))
                     records.append(("sql", work.stack, work.queries, wall_ns))
                     records.append(("call_failures", (*work.stack, (work.raises, "", 0)), bool(work.raises), wall_ns))
                 bound = math.ceil(2 ** (math.ceil(8 * math.log2(took_ns)) / 8))

@@ -212,6 +212,14 @@ def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned(busy: fl
     assert re.match(r"Most routes and tasks take (19|2\d) % more CPU time", found["caveat"])
 
 
+def test_a_large_common_rise_fails_and_names_the_machine_unless_a_line_accounts_for_it() -> None:
+    even = verdict(released(on_machine(WIDE, 1.5), WIDE))
+    added = verdict(released([plus(one, Work("is_robot", 7, 10)) for one in WIDE], WIDE))
+    assert LIMIT.exceeded(even)
+    assert LIMIT.exceeded(added)
+    assert ["a slower machine" in one["caveat"] for one in (even, added)] == [True, False]
+
+
 def test_a_machine_that_slows_some_routes_more_than_others_is_rarely_blamed_on_the_release() -> None:
     factors = 1.0, 1.1, 1.15, 1.18, 1.25  # of a Wagtail site whose host became busy
     slowed = [on_machine([view], factor)[0] for view, factor in zip(WIDE, factors, strict=True)]
@@ -231,6 +239,20 @@ def test_a_busy_host_is_mentioned() -> None:
     found = verdict(released(WIDE, WIDE, busy=3))
     assert found["verdict"] == "equal"
     assert re.match(r"Most routes and tasks last (2\.9|3\.[0-3]) times as long\. A busy host", found["caveat"])
+
+
+def test_garbage_collection_is_not_waiting() -> None:
+    found = verdict(released([plus(WIDE[0], Work("clone", 12, 60, is_collection=True)), *WIDE[1:]], WIDE, busy=1.3))
+    assert found["sentence"].endswith("The CPU time grew most in clone (views.py:12), which calls dumps.")
+
+
+def test_the_wait_of_one_route_on_a_busy_host_is_not_reported_for_the_whole_service() -> None:
+    views = [View(f"GET /{name}", 1, (Work(name, 10, 5),)) for name in "abcdefgh"]
+    before, after = ([plus(one, replace(LOAD, cpu_ms=0, wait_ms=ms)) for one in views] for ms in (4, 10))
+    found = verdict(released([plus(after[0], replace(PARTNER, wait_ms=90)), *after[1:]], before, busy=3))
+    assert [one["name"] for one in found["handlers"]] == ["/a"]
+    # The other routes go from 5 + 4 ms to 5 + 10 ms, and wait 14 ms for a core.
+    assert re.match(r"Most routes and tasks last 3\.[1-3] times as long", found["caveat"])
 
 
 def test_a_rare_expensive_route_does_not_hide_a_new_route() -> None:
