@@ -6,6 +6,7 @@ The interpreter needs its ``test`` package: pyenv's builds have it, and Debian's
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import signal
 import subprocess
@@ -13,6 +14,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 from xml.etree import ElementTree
@@ -28,6 +30,8 @@ MODULES = (
 KNOWN: dict[str, str] = tomllib.loads(Path(__file__).with_name("known_differences.toml").read_text("utf-8"))
 #: After this time, the test runner prints all stacks and exits.
 MODULE_SECONDS = 900
+#: Hangs on a busy machine even without a profiler: https://github.com/python/cpython/issues/125451
+DEADLOCKING_TEST = "test_processes_terminate"
 
 
 class CrashError(Exception):
@@ -36,20 +40,23 @@ class CrashError(Exception):
 
 def results(python: Sequence[str], module: str, only: Collection[str] = ()) -> dict[str, str]:
     """Return "passed", "skipped" or "failed" for each test of a module."""
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as output:
         report = Path(folder, "report.xml")
         options = [f"--junit-xml={report}", f"--timeout={MODULE_SECONDS}", *(f"--match={name}" for name in only)]
-        done = subprocess.run(
-            [*python, "-m", "test", *options, f"test_{module}"],
+        process = subprocess.Popen(
+            [*python, "-m", "test", *options, f"--ignore={DEADLOCKING_TEST}", f"test_{module}"],
             cwd=folder,
             env=environment(),
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
+            stdout=output,  # not a pipe, which the children of a failed run would keep open
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
-        if done.returncode < 0 or not report.exists():
-            raise CrashError(f"exit status {done.returncode}\n{done.stdout[-3000:].decode(errors='replace')}")
+        if (status := process.wait()) < 0 or not report.exists():
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            output.seek(0)
+            raise CrashError(f"exit status {status}\n{output.read()[-10_000:].decode(errors='replace')}")
         # The report quotes the tests' output, with characters that XML forbids.
         root = ElementTree.fromstring(re.sub(rb"&#\w+;|[^\t\n -~]", b"", report.read_bytes()))
     return {case.attrib["name"]: _result(case) for case in root.iter("testcase") if "name" in case.attrib}
