@@ -2,7 +2,7 @@
 
 All releases run side by side under ``phlare run`` and push to a real server. Each comparison takes a random interval of
 the base release and another random interval of the other release. The intervals overlap, so the comparisons are not
-independent.
+independent. With the word ``crowded``, a changing number of busy processes runs too.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", "300"))
 COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "100"))
 COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, 20, 6
 RELEASES = ("base", "equal", "slower", "queries")
+IS_CROWDED = "crowded" in sys.argv
+EQUAL_GOAL = ">= 95" if IS_CROWDED else ">= 99"
 ROUTES = ("cart", "search", "listing")
 SERVERS = {
     "django": ("gunicorn", "releases:django_app()", "--bind", "127.0.0.1:{port}"),
@@ -74,6 +76,16 @@ def send_traffic(port: int, seed: int) -> int:
             completed += call(port, rng.choices(ROUTES, weights)[0])
             time.sleep(rng.expovariate(REQUESTS_PER_SECOND))
     return completed
+
+
+def crowd() -> None:
+    """Run two, no, and one busy process per core, each for the length of a compared interval."""
+    command = ["timeout", str(COMPARED_SECONDS), sys.executable, "-c", "while True: sorted(map(str, range(10**6)))"]
+    for per_core in (2, 0, 1):
+        with ExitStack() as busy:
+            for _ in range(per_core * len(os.sched_getaffinity(0))):
+                busy.enter_context(subprocess.Popen(command))
+            time.sleep(COMPARED_SECONDS)
 
 
 def get(cluster: Cluster, path: str, **parameters: object) -> Any:
@@ -122,7 +134,10 @@ def main() -> None:
             for port in ports:
                 wait_for(lambda port=port: call(port, "search"), 120, "the application responds")
             start = int(time.time())
-            sent = dict(zip(names, pool.map(send_traffic, ports, range(len(ports))), strict=True))
+            responses = pool.map(send_traffic, ports, range(len(ports)))
+            if IS_CROWDED:
+                crowd()
+            sent = dict(zip(names, responses, strict=True))
         counted = {
             name: get(cluster, "top", profile_type=CALLS, query=selector(*name), **{"from": start - 600})["total"]
             for name in names
@@ -133,7 +148,7 @@ def main() -> None:
                 results = [compared(cluster, service, release, start, rng) for _ in range(COMPARISONS)]
                 right = 100 * sum(is_right(release, one) for one in results) / COMPARISONS
                 note = f"{dict(Counter(one['verdict'] for one in results))} {results[0]['sentence']}"
-                show(f"{service}, {release}: right", right, "%", ">= 99" if release == "equal" else ">= 90", note)
+                show(f"{service}, {release}: right", right, "%", EQUAL_GOAL if release == "equal" else ">= 90", note)
 
 
 if __name__ == "__main__":
