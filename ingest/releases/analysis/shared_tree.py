@@ -12,6 +12,7 @@ from ingest.profiles.flamegraph.cut_tree import cut_tree
 from ingest.profiles.stacks.columns import I64, StackProfile
 from ingest.profiles.stacks.projection import by_name
 from ingest.profiles.stacks.symbols import SymbolStore
+from ingest.releases.analysis.alignment import aligned
 from ingest.releases.analysis.permutation_test import F64
 
 #: A function below this share counts as absent. A few samples may come from a warm-up or from the previous release.
@@ -80,7 +81,7 @@ class SharedTree:
 
 def shared_tree(left: StackProfile, right: StackProfile) -> SharedTree:
     """Merge two non-empty profiles into one tree."""
-    left, right = by_name(left), by_name(right)
+    left, right = aligned(by_name(left), by_name(right))
     store = SymbolStore(like=left.symbols)
     nodes = store.merge(left.symbols), store.merge(right.symbols)
     symbols = store.columns()

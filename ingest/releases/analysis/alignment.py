@@ -1,0 +1,79 @@
+"""Removes the differences between two sides' stacks that come from the profiler, not from the profiled code."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.stacks.callers import nearest
+from ingest.profiles.stacks.columns import I64, StackProfile
+from ingest.profiles.stacks.projection import function_names, project_by_name
+
+#: The wrappers that version 0.8 of the profiler left in stacks. Profiles by name have no files to recognize them by.
+_WRAPPER: Final = re.compile(
+    r"(?:_hook_(?:asgiref|django|fastapi|flask|rq|starlette|thread_pool)|AgentMiddleware|labelled\.__call__"
+    r"|SuspendedTasks\._naming)\.<locals>\.|_NotifyingLoader\.exec_module$"
+)
+#: Version 0.8 and other profilers record a function of Django's or Jinja's engine in place of a template's frame.
+_TEMPLATE: Final = re.compile(r".+\.(?:html?|txt|xml|j2|jinja2?)$")
+_ENGINE: Final = re.compile(r"(?:\w*Node\.render_annotated|root|block_\w+)(?:\.<locals>\.\w+)*$")
+#: Runs the work of asynchronous SQLAlchemy. Those profilers record that work without its callers.
+_SPAWN: Final = "greenlet_spawn"
+
+
+def aligned(left: StackProfile, right: StackProfile) -> tuple[StackProfile, StackProfile]:
+    """Return two profiles by name in the form that both profilers could have recorded. Totals do not change."""
+    was, now = (set(function_names(one.symbols)) for one in (left, right))
+    dropped = {*filter(_WRAPPER.match, was | now), *_template_frames(was, now), *_template_frames(now, was)}
+    if dropped:
+        left, right = _without(left, dropped), _without(right, dropped)
+    if _SPAWN in was | now:
+        left, right = _detached_like(left, right), _detached_like(right, left)
+    return left, right
+
+
+def _template_frames(names: set[str], other: set[str]) -> set[str]:
+    """Return the templates in ``names`` and the functions that ``other`` has in their place, if there are both."""
+    templates, engines = set(filter(_TEMPLATE.match, names - other)), set(filter(_ENGINE.match, other - names))
+    return templates | engines if templates and engines else set()
+
+
+def _without(profile: StackProfile, names: set[str]) -> StackProfile:
+    """Remove frames from the stacks. Their own values go to their callers."""
+    parents, is_kept = profile.symbols.node_parent, ~_nodes_of(profile, names)
+    is_kept[0] = False  # as `nearest` requires
+    kept = np.maximum(nearest(parents, is_kept), 0)
+    values = np.zeros_like(profile.node_self)
+    np.add.at(values, kept, profile.node_self)
+    return _rebuilt(profile, kept[parents], values)
+
+
+def _detached_like(profile: StackProfile, other: StackProfile) -> StackProfile:
+    """Make roots of the greenlets' functions that ``other`` has only as roots."""
+    roots = _names_of(other, other.symbols.node_parent == 0) - _names_of(other, _spawned(other))
+    is_detached = _spawned(profile) & _nodes_of(profile, roots)
+    return _rebuilt(profile, np.where(is_detached, 0, profile.symbols.node_parent), profile.node_self)
+
+
+def _spawned(profile: StackProfile) -> NDArray[np.bool_]:
+    return _nodes_of(profile, {_SPAWN})[profile.symbols.node_parent]
+
+
+def _nodes_of(profile: StackProfile, names: set[str]) -> NDArray[np.bool_]:
+    """Return a mask of the nodes of these functions. Node 0 has no function."""
+    is_named = np.array([name in names for name in function_names(profile.symbols)], np.bool_)
+    return np.append(False, is_named[profile.symbols.node_location[1:]])
+
+
+def _names_of(profile: StackProfile, nodes: NDArray[np.bool_]) -> set[str]:
+    names = function_names(profile.symbols)
+    return {names[at] for at in np.unique(profile.symbols.node_location[1:][nodes[1:]]).tolist()}
+
+
+def _rebuilt(profile: StackProfile, parents: I64, values: I64) -> StackProfile:
+    """Merge the stacks that are equal with the new parents."""
+    return project_by_name(replace(profile.symbols, node_parent=parents.astype(np.uint32)), values)
