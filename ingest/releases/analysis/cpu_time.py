@@ -31,8 +31,8 @@ _COMMON_DEVIATIONS: Final = 3.0
 #: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
 #: handlers are noisier and weigh less.
 _FULL_VOTE: Final = 0.05
-#: A busy machine slows some code up to this many times as much as most, depending on its use of the CPU's caches.
-_UNEVEN_MACHINE: Final = 2.0
+#: The changes of handlers differ by this much through noise alone, as a difference of logarithms.
+_EVEN_SPREAD: Final = 0.05
 #: The number of unchanged handlers that suffice to show the machine's speed.
 _LEAST_STEADY: Final = 3
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
@@ -92,11 +92,21 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    of_machine = np.where(signs * shared > 0, _UNEVEN_MACHINE * shared, shared)
-    is_own = signs * (changes - of_machine) >= math.log1p(LEAST_CHANGE)
+    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE) + _unevenness(changes, signs * shared)
     least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
     significant: I64 = signs * (signs * changes >= least)
     return significant
+
+
+def _unevenness(changes: F64, most: F64) -> F64:
+    """Return, for each handler, how much the other handlers' changes differ beyond noise, up to ``most``.
+
+    A busy machine slows some code up to twice as much as the rest, depending on its use of the CPU's caches.
+    """
+    found = np.zeros(len(changes))
+    for at in np.flatnonzero(most > 0).tolist() if len(changes) > 1 else ():
+        found[at] = np.clip(np.ptp(np.delete(changes, at)) - _EVEN_SPREAD, 0.0, most[at])
+    return found
 
 
 def _reference_weights(usual_ns: F64, calls: F64, own_changes: F64) -> F64:

@@ -220,6 +220,12 @@ def test_a_large_common_rise_fails_and_names_the_machine_unless_a_line_accounts_
     assert ["a slower machine" in one["caveat"] for one in (even, added)] == [True, False]
 
 
+def test_an_evenly_slower_machine_does_not_hide_a_slower_route() -> None:
+    site = [replace(one, per_second=3) for one in WIDE[:3]]
+    found = verdict(released(on_machine([*on_machine(site[:1], 1.16), *site[1:]], 1.1), site))
+    assert [one["name"] for one in found["handlers"]] == ["/a"]
+
+
 def test_a_machine_that_slows_some_routes_more_than_others_is_rarely_blamed_on_the_release() -> None:
     factors = 1.0, 1.1, 1.15, 1.18, 1.25  # of a Wagtail site whose host became busy
     slowed = [on_machine([view], factor)[0] for view, factor in zip(WIDE, factors, strict=True)]
