@@ -38,7 +38,9 @@ def aligned(left: StackProfile, right: StackProfile) -> tuple[StackProfile, Stac
 
 def _template_frames(names: set[str], other: set[str]) -> set[str]:
     """Return the templates in ``names`` and the functions that ``other`` has in their place, if there are both."""
-    templates, engines = set(filter(_TEMPLATE.match, names - other)), set(filter(_ENGINE.match, other - names))
+    if any(map(_TEMPLATE.match, other)):
+        return set()
+    templates, engines = set(filter(_TEMPLATE.match, names)), set(filter(_ENGINE.match, other - names))
     return templates | engines if templates and engines else set()
 
 

@@ -24,7 +24,7 @@ _UNEVEN: Final = 1.5
 #: A line's waiting is not the whole service's if this fraction of it is reported for single handlers.
 _REPORTED: Final = 0.8
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
-_EVEN_RISE: Final = "No line of your code accounts for the service's added CPU time; a slower machine can cause it too."
+_EVEN_RISE: Final = "The CPU time grew across the service; a slower machine can cause that too."
 _BUSY_HOST: Final = (
     "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
     "so smaller changes in duration were not judged."

@@ -46,5 +46,6 @@ def test_templates_in_place_of_their_engine_are_no_finding(engine):
 
 
 def test_a_new_template_is_a_finding():
-    found = compare(steady(CURRENT), steady({**CURRENT, "main;cart;offers.html": 1500}), 0.02)
+    both = {**CURRENT, "main;cart;cart.html": 500}
+    found = compare(steady({**both, "main;block_user": 5}), steady({**both, "main;cart;offers.html": 1500}), 0.02)
     assert [one.function for one in found.findings if one.is_cause] == ["offers.html"]
