@@ -92,7 +92,8 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE) + _unevenness(changes, signs * shared)
+    margin = _unevenness(changes, signs.astype(np.float64) * shared)
+    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE) + margin
     least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
     significant: I64 = signs * (signs * changes >= least)
     return significant
