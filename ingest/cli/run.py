@@ -21,7 +21,14 @@ from typing import NoReturn
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
-from phlareweb.agent.delivery.program_name import folder_name, isolating_flag, program_name, project_folder, unwrap
+from phlareweb.agent.delivery.program_name import (
+    application_package,
+    folder_name,
+    isolating_flag,
+    program_name,
+    project_folder,
+    unwrap,
+)
 from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_label, parse_labels
 
 SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
@@ -50,6 +57,9 @@ def run(arguments: Sequence[str]) -> NoReturn:
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
         settings[protocol.PROJECT_VARIABLE] = project_folder(command, os.path.abspath(os.curdir))
+        # Workers that a server spawns have another command line.
+        if not _variable("PHLARE_AGENT_PACKAGES") and (package := application_package(command)).isidentifier():
+            settings["PHLARE_AGENT_PACKAGES"] = package
         _start_profiling(settings, service, output, is_wrapper=unwrap(command) != command)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from ingest.performance.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.performance.stack_costs import STATEMENT_FILE, CostKind, StackCost
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_own_file
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_own_file, own_packages
 from ingest.profiles.stacks.source_listings import listings_of_function
 
 #: The row that sums the lines which are too small to list.
@@ -75,9 +75,13 @@ class LineCosts:
         return self.sources.function_at(self.site).get(self.site.line, "").strip()
 
     @cached_property
+    def _largest(self) -> StackCost:
+        return max(self.costs, key=lambda one: one.value)
+
+    @cached_property
     def _stack(self) -> tuple[list[CallSite], list[CallSite]]:
         """The frames inside and outside the line in its largest stack, nearest first."""
-        stack = max(self.costs, key=lambda one: one.value).stack()
+        stack = self._largest.stack()
         if self.site not in stack:
             return [], []
         at = stack.index(self.site)
@@ -91,7 +95,9 @@ class LineCosts:
     @property
     def callers(self) -> list[CallSite]:
         """The application code that leads to the line in its largest stack, nearest first."""
-        return [one for one in self._stack[1] if is_own_file(one.file)]
+        profile = self._largest.profile
+        packages = own_packages(profile.symbols) if profile else ()
+        return [one for one in self._stack[1] if is_own_file(one.file, packages)]
 
     def leaves(self) -> list[LineCosts]:
         """Return the costs by innermost function or SQL statement, largest first."""

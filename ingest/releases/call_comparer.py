@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from typing import Final
@@ -30,14 +30,14 @@ from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
-from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.releases.analysis.call_changes import CallComparison, Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals
-from ingest.releases.analysis.code_lines import PathValues, path_values
+from ingest.releases.analysis.code_lines import PathValues, compared_values
 from ingest.releases.analysis.counted import HandlerCpu
 from ingest.releases.analysis.new_work import WorkSpread
 from ingest.releases.analysis.per_call import propose_changes
@@ -110,12 +110,11 @@ class CallComparer:
 
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the CPU stacks that contain a function, on both sides, per call of the service."""
-        return [
-            path_values(
-                self._log.value(self._querier.merge_by_location(_with_function(sel, function))), side.calls.sum()
-            )
-            for sel, side in zip(self._selections, self._sides, strict=True)
-        ]
+        selections = (_with_function(sel, function) for sel in self._selections)
+        return compared_values(self._merged(selections), (side.calls.sum() for side in self._sides))
+
+    def _merged(self, selections: Iterable[Selection]) -> list[StackProfile]:
+        return [self._log.value(self._querier.merge_by_location(sel)) for sel in selections]
 
     def _types(self, duration: ProfileType) -> dict[Measure, ProfileType]:
         return dict(zip(Measure, (FAILURES, self._cpu, QUERIES, duration, QUERY_DURATION), strict=True))
@@ -186,13 +185,9 @@ class CallComparer:
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
-        (matchers, is_chosen), found = self._selecting(handler), []
-        for sel, side in zip(self._selections, self._sides, strict=True):
-            own = replace(sel, matchers=(*sel.matchers, *matchers), profile_type=self._types(WALL_TIME)[measure])
-            found.append(
-                path_values(self._log.value(self._querier.merge_by_location(own)), side.calls[is_chosen].sum())
-            )
-        return found
+        (matchers, is_chosen), kind = self._selecting(handler), self._types(WALL_TIME)[measure]
+        selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
+        return compared_values(self._merged(selections), (side.calls[is_chosen].sum() for side in self._sides))
 
 
 def _with_function(sel: Selection, function: str) -> Selection:

@@ -60,6 +60,7 @@ class AgentConfig:
     stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
     source: bool = False  #: send the source text of hot functions
     sql: bool = False  #: send SQL statements, without their literals
+    packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
     lock_label: LockLabel = LockLabel.OPERATION
     #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
     detected_labels: tuple[tuple[str, str], ...] = ()
@@ -96,6 +97,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
         source=env.env_bool("PHLARE_AGENT_SOURCE", False),
         sql=env.env_bool("PHLARE_AGENT_SQL", False),
+        packages=_packages(env),
         lock_label=LockLabel(env.env_choice("PHLARE_AGENT_LOCK_LABEL", LockLabel.OPERATION, list(LockLabel))),
         sample_rate_hz=env.env_int(
             "PHLARE_AGENT_SAMPLE_RATE",
@@ -124,6 +126,15 @@ def _custom_labels(env: Variables) -> dict[str, str]:
     except ValueError as error:
         env.problems.append(Problem(ProblemId.NOT_A_CHOICE, name, f"{name}: {error}", "Example: region=eu,team=shop"))
         return {}
+
+
+def _packages(env: Variables) -> tuple[str, ...]:
+    name = "PHLARE_AGENT_PACKAGES"
+    packages = env.env_list(name)
+    for invalid in (one for one in packages if not one.isidentifier()):
+        message = f"{name}: {invalid!r} is not the import name of a top-level package."
+        env.problems.append(Problem(ProblemId.NOT_A_CHOICE, name, message, "Example: shop,shop_billing"))
+    return tuple(filter(str.isidentifier, packages))
 
 
 def _token(env: Variables) -> str:

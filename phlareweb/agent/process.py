@@ -10,7 +10,7 @@ from importlib import import_module
 from phlareweb.agent import otel, spans
 from phlareweb.agent.config import AgentConfig, Naming, agent_config, naming
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.program_name import program_name, project_folder
+from phlareweb.agent.delivery.program_name import application_package, program_name, project_folder
 from phlareweb.agent.delivery.protocol import PROJECT_VARIABLE
 from phlareweb.agent.delivery.validation import is_server_url
 from phlareweb.agent.integrations.registry import register_integrations
@@ -34,6 +34,9 @@ def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list
     """
     env = Variables({name: value for name, value in os.environ.items() if name.startswith(("PHLARE_AGENT_", "OTEL_"))})
     config = agent_config(env, application, folder)
+    if not config.packages:
+        detected = application_package(sys.orig_argv) or os.environ.get("DJANGO_SETTINGS_MODULE", "").partition(".")[0]
+        config = replace(config, packages=(detected,) if detected else ())
     if "version" not in dict(config.labels):
         folder = folder or os.environ.get(PROJECT_VARIABLE) or project_folder(sys.orig_argv, os.getcwd())
         if release := detect_release(os.environ, folder):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Container
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -17,6 +18,9 @@ _LIBRARY_FILE: Final = re.compile(
     r"|node_modules|pkg/mod|(?:local|lib)/go(?:-[\d.]+)?/src|rustc|\.cargo)/|(?:^|/)(?:gems|vendor)/.*\.(?:go|rb|php)$"
     rf"|(?:^(?:{GO_PACKAGES})/|@v\d).*\.(?:go|s)$"
 )
+_INSTALLED_PACKAGE: Final = re.compile(r"(?:.*/)?(?:site|dist)-packages/([^/.]+)")
+#: The mapping in which the Python profiler sends the locations of an application that is itself installed.
+_APPLICATION_MAPPING: Final = "[application]"
 #: Scripts that only start a program: the console scripts of servers and tools, and Django's ``manage.py``.
 _LAUNCHER_FILE: Final = re.compile(r"(?:^|/)(?:(?:bin|Scripts)/[^/.]+(?:\.exe/__main__\.py)?|manage\.py)$")
 #: Library code that dispatches work, as ``file function``. Its callers started a server or passed a request on, and
@@ -46,21 +50,37 @@ class CallSite(NamedTuple):
 NO_SITE: Final = CallSite("", "", 0)
 
 
-def is_own_file(file: str) -> bool:
-    """Return whether a file is the application's own code or template, as opposed to a library or a launcher."""
+def own_packages(symbols: Symbols) -> frozenset[str]:
+    """Return the installed packages that the profiler marked as the application."""
+    is_marked = np.array([symbols.string(one) == _APPLICATION_MAPPING for one in symbols.mapping_filename], np.bool_)
+    if not is_marked.any():
+        return frozenset()
+    lines = np.repeat(is_marked[symbols.location_mapping], np.diff(symbols.location_line_offsets))
+    files = map(symbols.string, np.unique(symbols.function_filename[symbols.line_function[lines]]))
+    return frozenset(found[1] for file in files if (found := _INSTALLED_PACKAGE.match(file)))
+
+
+def is_own_file(file: str, packages: Container[str] = ()) -> bool:
+    """Return whether a file is the application's own code or template, as opposed to a library or a launcher.
+
+    ``packages`` is the result of :func:`own_packages`.
+    """
+    if packages and (installed := _INSTALLED_PACKAGE.match(file)):
+        return installed[1] in packages
     file = file.replace("\\", "/")
     return bool(file) and not (_LIBRARY_FILE.search(file) or _LAUNCHER_FILE.search(file))
 
 
-def nearest_own(symbols: Symbols) -> I64:
+def nearest_own(symbols: Symbols, more_packages: frozenset[str] = frozenset()) -> I64:
     """Return, for each node, the innermost node of its stack that is application code, or 0 if there is none.
 
     The search ends at a dispatcher, so middleware is charged for its own work but not for the request that it passes
-    on. ``symbols`` must still have locations; they must not be merged by function name.
+    on. ``symbols`` must still have locations; they must not be merged by function name. ``more_packages`` count as
+    application code although this profile does not mark them.
     """
-    strings = symbols.strings()
+    strings, packages = symbols.strings(), own_packages(symbols) | more_packages
     files = {at: strings[at].replace("\\", "/") for at in set(symbols.function_filename.tolist())}
-    own_files = [at for at, file in files.items() if is_own_file(file)]
+    own_files = [at for at, file in files.items() if is_own_file(file, packages)]
     pairs = zip(symbols.function_filename.tolist(), symbols.function_name.tolist(), strict=True)
     dispatches = np.array([bool(_DISPATCHER.search(f"/{files[file]} {strings[name]}")) for file, name in pairs], bool)
     nodes = np.flatnonzero(np.diff(symbols.location_line_offsets)[symbols.node_location[1:]]) + 1

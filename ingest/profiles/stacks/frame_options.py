@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.libraries import UNKNOWN_NAME, language_and_name, library_of
-from ingest.profiles.stacks.call_sites import is_own_file, nearest_own
+from ingest.profiles.stacks.call_sites import is_own_file, nearest_own, own_packages
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
@@ -96,8 +96,8 @@ def _own_frames(symbols: Symbols, values: I64, names: list[bytes]) -> tuple[Symb
         return symbols, values, names
     moved = np.zeros(symbols.node_count + 1, np.int64)
     np.add.at(moved, np.where(own > 0, own, symbols.node_count), values)
-    files = symbols.function_filename.tolist()
-    own_files = {file for file in set(files) if is_own_file(symbols.string(file))}
+    files, packages = symbols.function_filename.tolist(), own_packages(symbols)
+    own_files = {file for file in set(files) if is_own_file(symbols.string(file), packages)}
     names = [name if file in own_files else _HIDDEN for name, file in zip(names, files, strict=True)]
     return _with_root_frame(symbols), moved, [*names, _LIBRARIES]
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from operator import eq
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites, own_packages
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.releases.analysis.call_changes import Cause
 
@@ -35,12 +35,18 @@ class CodePath(NamedTuple):
 PathValues = Mapping[CodePath, float]
 
 
-def path_values(profile: StackProfile, calls: float) -> PathValues:
+def compared_values(profiles: Sequence[StackProfile], calls: Iterable[float]) -> list[PathValues]:
+    """Return :func:`path_values` of both sides. A package that only one side marks is application code on both."""
+    packages = frozenset[str]().union(*(own_packages(one.symbols) for one in profiles))
+    return [path_values(*side, packages) for side in zip(profiles, calls, strict=True)]
+
+
+def path_values(profile: StackProfile, calls: float, more_packages: frozenset[str] = frozenset()) -> PathValues:
     """Sum a profile that has its locations by :class:`CodePath`, and divide by ``calls``."""
     symbols, sampled = profile.symbols, np.flatnonzero(profile.node_self)
     is_collection = [one.function == _COLLECTION for one in node_sites(symbols, sampled)]
     leaves = np.where(is_collection, symbols.node_parent[sampled], sampled)
-    own = nearest_own(symbols)[leaves]
+    own = nearest_own(symbols, more_packages)[leaves]
     called = np.where((own > 0) & (own != leaves), leaves, 0)
     while (is_deeper := (called > 0) & (symbols.node_parent[called] != own)).any():
         called[is_deeper] = symbols.node_parent[called[is_deeper]]

@@ -186,6 +186,7 @@ class Channel:
             SamplingSettings(
                 10**9 // config.sample_rate_hz, config.stall_ms * 10**6, config.clock is Clock.WALL, config.memory
             ),
+            config.packages,
         )
 
     def _spawn(self) -> None:

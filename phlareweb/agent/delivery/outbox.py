@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned
-from phlareweb.agent.delivery.pprof import encode_push_request
+from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, unix_offset_ns
 from phlareweb.agent.delivery.protocol import Destination
@@ -112,10 +112,12 @@ class Outbox:
         offset_ns = unix_offset_ns()
         series = aligned([(labels, one.profile.shifted(offset_ns)) for (labels, _), one in window.profiles.items()])
         names = self._sources.system_names([(profile, window.senders[labels].source) for labels, profile in series])
-        return encode_push_request(
-            (_unused(window.senders[labels].message.detected_labels, profile) | dict(labels), profile, found)
-            for (labels, profile), found in zip(series, names, strict=True)
-        )
+        encoded = []
+        for (labels, profile), system_names in zip(series, names, strict=True):
+            sender = window.senders[labels].message
+            all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
+            encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
+        return encode_push_request(encoded)
 
 
 def _unused(labels: Iterable[tuple[str, str]], profile: ProcessProfile) -> dict[str, str]:

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import gzip
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import cache, lru_cache
 
+from phlareweb.agent.delivery.packages import APPLICATION_MAPPING, installed_package
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ValueType
 
 _UINT64_MASK = (1 << 64) - 1
 # The tags of the most frequent messages, with a placeholder for each value. Generic encoding takes twice as long.
 _FUNCTION = b"\x08%b\x10%b\x18%b\x20%b"  #: id, name, system name, file
 _LINE = b"\x08%b\x10%b"  #: function, line
-_LOCATION = b"\x08%b\x22%c%b"  #: id, size of the line, line
+_LOCATION = b"\x08%b%b\x22%c%b"  #: id, mapping field, size of the line, line
+_IN_FIRST_MAPPING = b"\x10\x01"
 
 
-def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | None = None) -> bytes:
-    """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes."""
+def encode_pprof(
+    profile: ProcessProfile, system_names: Mapping[Frame, str] | None = None, packages: Collection[str] = ()
+) -> bytes:
+    """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes.
+
+    The locations of the installed ``packages`` are marked as application code.
+    """
     strings = {"": 0}
     functions: dict[tuple[str, str, str], bytes] = {}
     locations: dict[Frame, bytes] = {}  # the id of each, as a varint
@@ -29,6 +36,12 @@ def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | No
     def value_type(pair: ValueType) -> bytes:
         return _integers(string(pair[0]), string(pair[1]))
 
+    @cache
+    def add_mapping() -> bytes:
+        # The flags say that functions, files and lines are known, so that no tool looks for a binary.
+        parts.append(_bytes(3, _integers(1, 0, 0, 0, string(APPLICATION_MAPPING), 0, True, True, True)))
+        return _IN_FIRST_MAPPING
+
     def add_location(frame: Frame) -> bytes:
         name, file, line = frame
         function = name, system_names.get(frame, "") if system_names else "", file
@@ -38,7 +51,8 @@ def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | No
             parts.append(_bytes(5, _FUNCTION % fields))
         location = locations[frame] = _varint(len(locations) + 1)
         encoded_line = _LINE % (functions[function], _varint(line))
-        parts.append(_bytes(4, _LOCATION % (location, len(encoded_line), encoded_line)))
+        mapping = add_mapping() if packages and installed_package(file) in packages else b""
+        parts.append(_bytes(4, _LOCATION % (location, mapping, len(encoded_line), encoded_line)))
         return location
 
     @cache
@@ -57,13 +71,12 @@ def encode_pprof(profile: ProcessProfile, system_names: Mapping[Frame, str] | No
     return gzip.compress(b"".join(parts), compresslevel=6, mtime=0)
 
 
-def encode_push_request(series: Iterable[tuple[Mapping[str, str], ProcessProfile, Mapping[Frame, str]]]) -> bytes:
-    """Encode profiles with their series labels and system names as a ``push.v1.PushRequest``."""
+def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> bytes:
+    """Encode pprof profiles with their series labels as a ``push.v1.PushRequest``."""
     parts = []
-    for labels, profile, system_names in series:
-        pairs = {**labels, "__name__": profile.schema.name}.items()
-        encoded = b"".join([_bytes(1, _text(1, name) + _text(2, value)) for name, value in pairs])
-        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, encode_pprof(profile, system_names)))))
+    for labels, pprof in series:
+        encoded = b"".join([_bytes(1, _text(1, name) + _text(2, value)) for name, value in labels.items()])
+        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, pprof))))
     return b"".join(parts)
 
 

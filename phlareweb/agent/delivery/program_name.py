@@ -1,10 +1,11 @@
-"""Reads a command line: the default service name, the project's folder and the interpreter's options."""
+"""Reads a command line: the default service name, the project's folder and package, and the interpreter's options."""
 
 from __future__ import annotations
 
 import os
 import re
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 
 #: Script and module names that do not identify a program. The name of the folder is used instead.
 _GENERIC_NAMES = frozenset(
@@ -25,6 +26,11 @@ _WRAPPER_OPTIONS = frozenset(
     {"-n", "-p", "-s", "-u", "-w", "--directory", "--env-file", "--extra", "--from", "--group", "--index", "--name"}
     | {"--package", "--project", "--python", "--spec", "--with", "--with-editable", "--with-requirements"}
 )
+#: The options of servers whose value can look like an application.
+_SERVER_OPTIONS = frozenset(
+    {"-b", "-c", "-e", "-k", "--bind", "--config", "--host", "--http", "--listen", "--logger-class", "--loop"}
+    | {"--worker-class", "--ws"}
+)
 _PYTHON = r"(?:python|pypy)[0-9.t]*"
 _APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[\w.()]+)?"
 
@@ -44,6 +50,20 @@ def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
         if script.endswith(".py"):
             folder = os.path.dirname(os.path.join(folder, script))
     return os.path.basename(os.path.normpath(folder)) or "python" if found in _GENERIC_NAMES else found
+
+
+def application_package(command: Sequence[str]) -> str:
+    """Return the package of the application that a web server or Celery runs, or an empty string.
+
+    Other commands do not show it: ``python -m shop`` looks like ``python -m flask``.
+    """
+    names = list(map(os.path.basename, command))
+    if not _CELERY.isdisjoint(names):
+        found = _celery_application(command)
+    else:
+        words = command[min((at for at, name in enumerate(names) if name in _SERVERS), default=len(names)) :]
+        found = _served_package(word for before, word in pairwise(words) if before not in _SERVER_OPTIONS)
+    return "" if found in ("celery", "django") else found
 
 
 def folder_name(command: Sequence[str], folder: str) -> str:

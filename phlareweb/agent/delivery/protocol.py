@@ -26,7 +26,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-3-"
+ADDRESS_PREFIX = "phlare-uploader-4-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -93,6 +93,7 @@ class ProcessMessage(NamedTuple):
     #: The names of the file descriptors that are passed with the message, in order.
     descriptors: tuple[str, ...] = ()
     sampling: SamplingSettings = SamplingSettings()
+    packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

@@ -39,6 +39,7 @@ class SourceRequest(NamedTuple):
     loaded_after_ns: int  #: the Unix time after which the process loaded its code; 0 if it sends no source text
     uid: int
     gid: int
+    packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
 
 
 class _Scope(NamedTuple):

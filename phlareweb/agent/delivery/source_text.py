@@ -14,11 +14,12 @@ from __future__ import annotations
 import re
 import threading
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
 from itertools import islice
 
+from phlareweb.agent.delivery.packages import installed_package
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile
 from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, SourceRequest, read_source
 
@@ -33,12 +34,15 @@ _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d")
 SystemNames = Mapping[Frame, str]
 
 
-def system_names(profile: ProcessProfile, read: Callable[[str], SourceFile | None]) -> SystemNames:
+def system_names(
+    profile: ProcessProfile, read: Callable[[str], SourceFile | None], packages: Container[str] = ()
+) -> SystemNames:
     """Return each frame's ``system_name`` value. A frame is omitted if ``read`` returns None for its source file."""
     frames = {frame for stack, _ in profile.samples for frame in stack}
     paths = {path for _, path, _ in frames}
     files = {path: file for path in paths if (file := read(path)) is not None}
-    hot = _hot_functions(profile, {path for path in paths if not _LIBRARY.search(path)})
+    own_paths = {path for path in paths if not _LIBRARY.search(path) or installed_package(path) in packages}
+    hot = _hot_functions(profile, own_paths)
     excerpts: dict[tuple[str, str], dict[Frame, Excerpt]] = {key: {} for key in hot}
     names = {}
     for frame in frames:
@@ -95,7 +99,7 @@ class SourceReader:
             for index, (profile, request) in enumerate(profiles):
                 if request.loaded_after_ns:
                     with suppress(Exception):  # a traceback would go to the program's stderr
-                        found[index] = system_names(profile, partial(read, request))
+                        found[index] = system_names(profile, partial(read, request), request.packages)
 
         if any(request.loaded_after_ns for _, request in profiles) and not (self._thread and self._thread.is_alive()):
             self._thread = threading.Thread(target=fill, daemon=True)

@@ -106,7 +106,7 @@ class Uploader:
                 self._respond(message, connection)
 
     def _record(self, message: ProcessMessage, connection: socket.socket, descriptors: Mapping[str, int]) -> None:
-        source = SourceRequest(message.source_loaded_ns, *protocol.peer_ids(connection))
+        source = SourceRequest(message.source_loaded_ns, *protocol.peer_ids(connection), message.packages)
         known = self._processes.get(message.pid)
         if known and protocol.EVENT_LOG in descriptors:  # before its labels change: the process may have called exec
             self._outbox.close_log(known)

@@ -87,3 +87,9 @@ def test_project_source_is_labelled_with_its_folder() -> None:
 def test_credentials_of_a_repository_become_no_label() -> None:
     config, problems = read(REPOSITORY="https://ci:secret@github.com/acme/shop")
     assert (config.labels, problems) == ((), ["PHLARE_AGENT_REPOSITORY"])
+
+
+def test_packages_are_import_names():
+    config, problems = read(PACKAGES="shop, shop-billing,acme")
+
+    assert (config.packages, problems) == (("shop", "acme"), ["PHLARE_AGENT_PACKAGES"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.profiles.stacks.columns import StackProfile
-from ingest.releases.analysis.code_lines import cause_at, grown_line, path_values
+from ingest.releases.analysis.code_lines import cause_at, compared_values, grown_line, path_values
 from tests.support.profiles.stack_model import Location, build_profile
 
 ORM = Location((("execute", "/venv/lib/python3.12/site-packages/django/db/utils.py", 7),))
@@ -27,3 +27,12 @@ def test_functions_of_one_name_are_told_apart_although_each_release_has_its_own_
     after = path_values(release("2", images=90, billing=30), 1)
     site = grown_line(path_values(release("1", images=90, billing=5), 1), after)
     assert cause_at(site, after) == (("process", "/2/billing/tasks.py", 4), "execute")
+
+
+def test_a_package_that_one_side_marks_is_application_code_on_both() -> None:
+    def release(mapping: str, **counts: int) -> StackProfile:
+        lines = {name: Location(((name, "/env/site-packages/shop/a.py", 4),), 0, (0, mapping)) for name in counts}
+        return build_profile([((lines[name], ORM), count) for name, count in counts.items()])
+
+    sides = release("", audit=90, total=5), release("[application]", audit=90, total=30)
+    assert grown_line(*compared_values(sides, (1, 1))).function == "total"

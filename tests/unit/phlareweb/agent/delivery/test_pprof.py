@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 
 from ingest.api.proto import profile_pb2, push_pb2
-from phlareweb.agent.delivery.pprof import encode_push_request
+from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
 
 
@@ -14,7 +14,8 @@ def test_protobuf_reads_what_was_encoded() -> None:
     deep = tuple((f"größe{number % 150}", "a\udcff.py", number) for number in range(300))
     samples = {(deep, (("route", "/a"),)): [1 << 60, 0], (deep[7:9], ()): [-1, 3]}
 
-    body = encode_push_request([({"service_name": "shop"}, ProcessProfile(schema, 10**18, 10**18 + 5, samples), {})])
+    pprof = encode_pprof(ProcessProfile(schema, 10**18, 10**18 + 5, samples))
+    body = encode_push_request([({"service_name": "shop", "__name__": "process_cpu"}, pprof)])
 
     [series] = push_pb2.PushRequest.FromString(body).series
     assert {label.name: label.value for label in series.labels} == {"service_name": "shop", "__name__": "process_cpu"}

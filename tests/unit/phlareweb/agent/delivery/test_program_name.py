@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.delivery.program_name import folder_name, program_name
+from phlareweb.agent.delivery.program_name import application_package, folder_name, program_name
 
 
 @pytest.mark.parametrize(
@@ -56,3 +56,22 @@ def test_process_without_hints_gets_a_fallback_name() -> None:
 )
 def test_the_earlier_rule_names_the_script_or_the_folder(command: str, name: str) -> None:
     assert folder_name(command.split(), "/srv") == name
+
+
+@pytest.mark.parametrize(
+    ("command", "package"),
+    [
+        ("/venv/bin/python /venv/bin/gunicorn --workers 4 shop.wsgi", "shop"),
+        ("gunicorn -k uvicorn.workers.UvicornWorker --bind localhost:8000 shop.asgi", "shop"),
+        ("gunicorn shop.app:create_app()", "shop"),
+        ("uv run uvicorn --loop uvloop app.main:app", "app"),
+        ("python -m celery --app=shop.tasks worker", "shop"),
+        ("celery worker", ""),
+        ("gunicorn -k gevent -c config.py", ""),
+        ("gunicorn django.core.wsgi:get_wsgi_application()", ""),
+        ("python -m flask run", ""),
+        ("", ""),
+    ],
+)
+def test_the_application_package_is_never_a_server_or_framework(command: str, package: str) -> None:
+    assert application_package(command.split()) == package

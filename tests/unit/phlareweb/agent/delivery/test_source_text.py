@@ -119,6 +119,7 @@ def test_only_hot_code_has_text_and_library_code_only_for_its_self_value() -> No
     names = system_names(profile, lambda _: file)
     assert {frame for frame, name in names.items() if name == f"source:{file.digest}"} == {tax, framework}
     assert names[leaf] == f"source:{file.digest}:9\n        def tax(item):\n            return item * 2"
+    assert "def price" in system_names(profile, lambda _: file, packages=["a"])[framework]
 
 
 def test_the_size_limit_drops_the_coldest_functions() -> None:
