@@ -89,7 +89,7 @@ def _hook_rest_framework(_profiler: ProcessProfiler, views: Any) -> None:
 def _hook_wagtail(_profiler: ProcessProfiler, hooks: Any) -> None:
     def add_page_type(page: Any, *_arguments: Any) -> None:
         if running := running_request():
-            running.call.rename(tuple({**dict(running.call.pairs), "variant": type(page).__name__}.items()))
+            running.set_variant(type(page).__name__)
 
     hooks.register("before_serve_page", add_page_type, order=-sys.maxsize)  # first, because a hook may respond itself
 

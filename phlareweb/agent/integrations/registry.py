@@ -11,6 +11,7 @@ from phlareweb.agent.integrations import (
     drivers,
     executors,
     flask,
+    graphql,
     grpc,
     jobs,
     orms,
@@ -24,7 +25,7 @@ from phlareweb.agent.profiler import ProcessProfiler
 
 def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> None:
     """Run each hook once the program has imported its module."""
-    for integration in (servers, django, flask, starlette, aiohttp, grpc, jobs, executors, templates):
+    for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates):
         for module, hook in integration.HOOKS.items():
             profiler.import_hooks.register(module, partial(hook, profiler))
     statements = StatementCache() if config.sql else None

@@ -43,6 +43,15 @@ class RunningRequest:
         labels = ("route", self.prefix + str(pattern)), self._method
         self.call.rename(labels + more)
 
+    @property
+    def variant(self) -> str:
+        """The part of a catch-all route that serves the request, or an empty string."""
+        return dict(self.call.pairs).get("variant", "")
+
+    def set_variant(self, variant: str) -> None:
+        """Set :attr:`variant`, after the route."""
+        self.call.rename(tuple({**dict(self.call.pairs), "variant": variant}.items()))
+
     def enter_mount(self, pattern: object) -> None:
         """Add a prefix to the route. The mount names the request unless the mounted application does."""
         self.prefix += str(pattern)

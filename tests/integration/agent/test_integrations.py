@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
+from phlareweb.agent.integrations.graphql import MAX_OPERATIONS
 from tests.integration.agent.programs.timed import MILLISECONDS, PAYMENTS, REPORTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.support.cluster import postgresql
@@ -128,6 +129,15 @@ def test_a_catch_all_route_is_split_by_page_type(receiver: ProfileReceiver, tmp_
     wait_for_total(receiver, "calls", 3)
 
     assert [receiver.total("calls", variant=page) for page in ("PostPage", "IndexPage")] == [2, 1]
+
+
+def test_a_graphql_route_is_split_into_a_bounded_number_of_operations(receiver: ProfileReceiver) -> None:
+    done = receiver.profile([sys.executable, "integrated.py", "operations", str(MAX_OPERATIONS)])
+    wait_for_total(receiver, "calls", MAX_OPERATIONS + 5, route="/graphql")
+
+    expected = {"Checkout": 2, "cart": 1, "[batch]": 1, "Invalid": 0, "Q0": 1, "[other]": 2}
+    assert {name: receiver.total("calls", variant=name) for name in expected} == expected
+    assert done.stderr.count("GraphQL operations is reached") == 1
 
 
 def test_own_calls_need_no_profiler() -> None:

@@ -126,6 +126,19 @@ def page_types(folder):
         assert Client().get(f"/{page}").status_code == 200
 
 
+def operations(count):
+    from flask import Flask, request
+    from graphql import build_schema, graphql_sync
+
+    app, schema = Flask(__name__), build_schema("type Query { cart: Int }")
+    app.post("/graphql")(lambda: [graphql_sync(schema, one, {"cart": 7}).data for one in request.json])
+    named, invalid = "query Checkout { cart }", "query Invalid { missing }"
+    generated = [[f"query Q{number} {{ cart }}"] for number in range(int(count))]
+    for batch in ([named], ["{ alias: cart }"], [named, "{ cart }", named], [invalid], *generated, [named]):
+        results = app.test_client().post("/graphql", json=batch).json
+    assert results == [graphql_sync(schema, named, {"cart": 7}).data] == [{"cart": 7}]
+
+
 def after_the_response():
     from starlette.background import BackgroundTask
     from starlette.responses import Response
