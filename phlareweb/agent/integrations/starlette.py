@@ -33,7 +33,7 @@ def _naming(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable
     @wraps(original)
     def handle(route: Any, scope: Any, receive: Any, send: Any, has_boundary: bool = False) -> Any:
         if running := running_request():
-            running.set_route(getattr(route, "path", ""))
+            running.set_route(_pattern_of(route, scope))
         elif not has_boundary:  # a router is used without an application
             return serve(route, scope, receive, send)
         return original(route, scope, receive, send)
@@ -42,20 +42,19 @@ def _naming(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable
     return handle
 
 
-def _hook_fastapi(_profiler: ProcessProfiler, module: Any) -> None:
-    if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
-        return
+def _pattern_of(route: Any, scope: Any) -> object:
+    """Return the pattern of a route, with the prefixes of the FastAPI routers that include it."""
+    details = scope.get("fastapi")
+    included = details.get("effective_route_context") if type(details) is dict else None
+    if included is not None and getattr(included, "original_route", None) is route:
+        return getattr(included, "path_format", "")
+    return getattr(route, "path", "")
 
-    @wraps(original)
-    def handle(route: Any, scope: Any, receive: Any, send: Any) -> Any:
-        # A route of an included router has its full pattern here. The others go on to Starlette's method.
-        details = scope.get("fastapi")
-        included = details.get("effective_route_context") if type(details) is dict else None
-        if getattr(included, "original_route", None) is route and (running := running_request()):
-            running.set_route(getattr(included, "path_format", ""))
-        return original(route, scope, receive, send)
 
-    module.APIRoute.handle = handle
+def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
+    # Depending on its version, FastAPI inherits Starlette's method, extends it or replaces it.
+    if (original := vars(module.APIRoute).get("handle")) is not None:
+        module.APIRoute.handle = _naming(profiler, original)
 
 
 def _hook_exception_handler(_profiler: ProcessProfiler, module: Any) -> None:
