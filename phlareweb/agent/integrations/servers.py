@@ -60,6 +60,11 @@ def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: Pro
     setattr(owner, name, run)
 
 
+def _hook_hypercorn(profiler: ProcessProfiler, module: Any) -> None:
+    _hook_argument(asgi_boundary, "ASGIWrapper.__init__", profiler, module)
+    _hook_argument(wsgi_boundary, "WSGIWrapper.__init__", profiler, module)
+
+
 def _hook_uvicorn(profiler: ProcessProfiler, module: Any) -> None:
     original, serve = module.Config.load, asgi_boundary(profiler, operator.call)
 
@@ -76,13 +81,16 @@ def _hook_uvicorn(profiler: ProcessProfiler, module: Any) -> None:
 
 
 HOOKS = {
+    "cheroot.wsgi": partial(_hook_attribute, wsgi_boundary, "Server.prepare", "wsgi_app"),
     "daphne.server": partial(_hook_attribute, asgi_boundary, "Server.run", "application"),
+    "gevent.pywsgi": partial(_hook_attribute, wsgi_boundary, "WSGIServer.start", "application"),
     "granian.asgi": partial(_hook_argument, asgi_boundary, "_callback_wrapper"),
     "granian.wsgi": partial(_hook_argument, wsgi_boundary, "_callback_wrapper"),
+    "gunicorn.workers.gasgi": partial(_hook_attribute, asgi_boundary, "ASGIWorker.run", "asgi"),
     "gunicorn.workers.ggevent": partial(_hook_attribute, wsgi_boundary, "GeventWorker.run", "wsgi"),
     "gunicorn.workers.gthread": partial(_hook_attribute, wsgi_boundary, "ThreadWorker.run", "wsgi"),
     "gunicorn.workers.sync": partial(_hook_attribute, wsgi_boundary, "SyncWorker.run", "wsgi"),
-    "hypercorn.app_wrappers": partial(_hook_argument, asgi_boundary, "ASGIWrapper.__init__"),
+    "hypercorn.app_wrappers": _hook_hypercorn,
     "uvicorn.config": _hook_uvicorn,
     "waitress.server": partial(_hook_argument, wsgi_boundary, "create_server"),
     "werkzeug.serving": partial(_hook_attribute, wsgi_boundary, "BaseWSGIServer.serve_forever", "app"),

@@ -69,6 +69,8 @@ def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiv
         "gunicorn integrated:plain_wsgi --bind 127.0.0.1:{}",
         "gunicorn integrated:plain_wsgi --threads 2 --bind 127.0.0.1:{}",
         "gunicorn integrated:plain_wsgi --worker-class gevent --bind 127.0.0.1:{}",
+        "gunicorn integrated:plain_asgi --worker-class asgi --asgi-lifespan off --bind 127.0.0.1:{}",
+        "integrated gevent_server {}",
         "granian integrated:plain_wsgi --interface wsgi --port {}",
         "granian integrated:plain_asgi --interface asginl --port {}",
         "uvicorn integrated:plain_asgi --lifespan off --port {}",

@@ -27,6 +27,12 @@ async def plain_asgi(scope, _receive, send):
     await send({"type": "http.response.body", "body": b"ok"})
 
 
+def gevent_server(port):
+    from gevent.pywsgi import WSGIServer
+
+    WSGIServer(("127.0.0.1", int(port)), plain_wsgi).serve_forever()
+
+
 def bodies():
     from flask import Flask, Response, send_file
 
