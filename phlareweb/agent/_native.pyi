@@ -80,6 +80,15 @@ def link_stacks(is_linked: bool, /) -> None:
     The greenlet must share the current context.
     """
 
+def begin_task_wait() -> object:
+    """Note that this thread, whenever it is in the current context, only waits for the tasks of the running call.
+
+    Those tasks then get the call's wall time, below the current stack. Pass the result to :func:`end_task_wait`.
+    """
+
+def end_task_wait(outer: object, /) -> None:
+    """Restore the thread's state from before :func:`begin_task_wait`."""
+
 def watch_loop(loop: object, is_running: Callable[[], bool] | None, period_ns: int, is_in_callback: bool, /) -> None:
     """Poll the calling thread's event loop for long callbacks. The caller keeps both objects alive meanwhile."""
 

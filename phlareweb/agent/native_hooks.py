@@ -1,4 +1,4 @@
-"""Connects the C extension to signals, locks, exceptions, greenlets, the garbage collector and the allocators."""
+"""Connects the C extension to signals, locks, exceptions, greenlets, asgiref, the garbage collector and allocators."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     _hook_locks(config.lock_label)
     _hook_exceptions()
     import_hooks.register("sqlalchemy.ext.asyncio", _hook_sqlalchemy_greenlets)
+    import_hooks.register("asgiref.current_thread_executor", _hook_async_to_sync)
     gc.callbacks.append(_native.on_collection)
     if config.memory:
         _hook_allocators(import_hooks)
@@ -86,6 +87,21 @@ def _hook_sqlalchemy_greenlets(_module: Any) -> None:
         for kind in module.greenlet.__subclasses__():
             if kind.__module__.startswith("sqlalchemy."):
                 kind.switch, kind.throw = linking(kind.switch), linking(kind.throw)
+
+
+def _hook_async_to_sync(module: Any) -> None:
+    """A thread waits here for an asynchronous view. What it runs for the view meanwhile has another context."""
+    original = module.CurrentThreadExecutor.run_until_future
+
+    @wraps(original)
+    def run_until_future(*arguments: Any, **keywords: Any) -> Any:
+        outer = _native.begin_task_wait()
+        try:
+            return original(*arguments, **keywords)
+        finally:
+            _native.end_task_wait(outer)
+
+    module.CurrentThreadExecutor.run_until_future = run_until_future
 
 
 def _hook_allocators(import_hooks: ImportHooks) -> None:

@@ -78,6 +78,7 @@ class NativeRecorder(Recorder):
         # Unless it is the main profile, wall time gets a fifth of the rate.
         self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 5)
         self._loop_checks: dict[int, object] = {}  #: by thread; the extension borrows them
+        self._outer_waits: dict[int, object] = {}  #: by thread, while it runs a loop
         self._has_hooks = self._watches_asyncio = False
 
     @property
@@ -119,6 +120,8 @@ class NativeRecorder(Recorder):
         is_running = compiled.is_running.__get__(loop) if is_in_callback and isinstance(loop, compiled) else None
         _native.watch_loop(loop, is_running, self._config.stall_ms * 10**6 // POLLS_PER_THRESHOLD, is_in_callback)
         self._loop_checks[threading.get_native_id()] = is_running
+        if not is_in_callback:
+            self._outer_waits[threading.get_native_id()] = _native.begin_task_wait()
         if not self._watches_asyncio:
             self._watches_asyncio = True
             self._watch_tasks()
@@ -127,6 +130,8 @@ class NativeRecorder(Recorder):
         """See :class:`LoopWatcher`."""
         _native.unwatch_loop(thread)
         self._loop_checks.pop(thread, None)
+        if (outer := self._outer_waits.pop(thread, None)) is not None:
+            _native.end_task_wait(outer)
 
     def _watch_tasks(self) -> None:
         module = vars(self._loops.asyncio.tasks) if self._loops.asyncio else {}

@@ -47,6 +47,7 @@ class EventAggregator:
         self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
         self._profiles: SamplesBySchema = defaultdict(dict)
+        self._with_tasks: set[CallName] = set()  #: the handlers whose tasks have been sampled
         self._first_ns = self._start_ns = self._end_ns = 0
 
     def feed(self, log: bytes) -> None:
@@ -152,9 +153,13 @@ class EventAggregator:
     def _add_wall_samples(self, samples: list[SamplerEvent]) -> None:
         wall, key_of = self._profiles[schemas.WALL], self._labeller.key_with_span
         by_call_and_cycle: defaultdict[tuple[int, int], list[SamplerEvent]] = defaultdict(list)
+        name_of = self._calls.name_of
+        self._with_tasks.update(name_of(one.call) for one in samples if one.call and one.kind == events.TASK)
         for event in samples:
             if self._settings.is_wall_clock and event.kind == events.WALL:
                 add_sample(self._profiles[schemas.CPU], key_of(event), event.value, event.weight)
+            if event.kind == events.WALL and event.detail and name_of(event.call) in self._with_tasks:
+                continue  # the tasks' samples cover this time
             if event.call:
                 by_call_and_cycle[event.call, event.reference].append(event)
             else:

@@ -18,7 +18,7 @@ _COORDINATION_FILES = (
     "/asyncio/queues.py",
     "/asyncio/taskgroups.py",
 )
-_COORDINATION_FUNCTIONS = ("_wait", "wait_for", "TaskGroup.__aexit__")
+_COORDINATION_FUNCTIONS = ("_wait", "wait_for", "TaskGroup.__aexit__", "SyncToAsync.__call__")
 #: Samples explain at most twice their weight and this much more. A call may also wait where it has no stack, such as a
 #: stream between two chunks.
 _SAMPLING_ERROR_NS = 10**9

@@ -211,6 +211,18 @@ FUNCTION(link_stacks) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(begin_task_wait) {
+    struct task_wait outer = is_recording ? begin_task_wait() : (struct task_wait){0};
+    return Py_BuildValue("kkI", outer.call, outer.context, outer.site);
+}
+
+FUNCTION(end_task_wait) {
+    struct task_wait outer;
+    if (!PyArg_ParseTuple(arguments, "(kkI)", &outer.call, &outer.context, &outer.site)) return NULL;
+    swap_task_wait(outer);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(watch_loop) {
     PyObject *loop, *is_running;
     long long period_ns;
@@ -306,6 +318,8 @@ static PyMethodDef methods[] = {
     METHOD(count_query, METH_FASTCALL),
     METHOD(call_site, METH_NOARGS),
     METHOD(link_stacks, METH_O),
+    METHOD(begin_task_wait, METH_NOARGS),
+    METHOD(end_task_wait, METH_VARARGS),
     METHOD(watch_loop, METH_VARARGS),
     METHOD(unwatch_loop, METH_O),
     METHOD(watch_tasks, METH_VARARGS),

@@ -75,6 +75,8 @@ void begin_stack(enum access access) {
     linked_site = 0;
 }
 
+void add_site(uint32_t site) { linked_site = site; }
+
 void add_frame(const char *frame) {
     *frame_at(depth++) = (struct frame){
         reference_at(frame, layout.frame_code), word_at(frame, layout.frame_instruction),

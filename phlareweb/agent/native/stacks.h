@@ -35,6 +35,7 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
 void begin_stack(enum access access);
 void add_frame(const char *frame);      /* the caller of the frame that was added last */
 bool add_frames_from(uintptr_t frame); /* with all its callers */
+void add_site(uint32_t site);          /* the callers of the outermost frame; 0 for none */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 
 struct call_head peek_call(uintptr_t context); /* zeros if no call is running */

@@ -5,9 +5,9 @@
  */
 #include "tasks.h"
 
+#include "queries.h"
 #include "stacks.h"
 #include "stalls.h"
-#include "threads.h"
 
 /* One cycle samples about this many tasks at most, and these represent the others. */
 #define MAX_TASKS 50
@@ -117,6 +117,17 @@ static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
     event->detail = waits_for_tasks;
 }
 
+/* Returns the stack of the thread that waits for a task, or 0. A thread that does not run the loop has started it. */
+static uint32_t waiting_site(PyObject *context) {
+    uint64_t call = peek_call((uintptr_t)context).identity.id;
+    uint32_t site = 0;
+    if (!call) return 0;
+    FOR_EACH_THREAD(thread) {
+        if (thread->task_wait.call == call && !(site && runs_loop(thread->state))) site = thread->task_wait.site;
+    }
+    return site;
+}
+
 static void sample_task(PyObject *task) {
     struct task_fields fields = {0};
     visit_referents(task, find_task_field, &fields);
@@ -127,6 +138,7 @@ static void sample_task(PyObject *task) {
     log_lock();
     begin_stack(READ_DIRECTLY);
     while (depth--) add_frame(chain[depth]);
+    add_site(waiting_site(fields.context));
     log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, fields.waits_for_tasks);
     log_unlock();
 }
@@ -191,7 +203,7 @@ static void find_busy_calls(void) {
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
         uint64_t call = peek_call(peek_context(thread->state)).identity.id;
-        if (call) cycle.busy_calls[cycle.busy_count++] = call;
+        if (call && !is_waiting_for_tasks(thread, call)) cycle.busy_calls[cycle.busy_count++] = call;
     }
     log_unlock();
 }
@@ -254,6 +266,28 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
     while (!has_state) nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
     Py_END_ALLOW_THREADS
     return true;
+}
+
+struct task_wait begin_task_wait(void) {
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    struct task_wait wait = {.context = peek_context(PyThreadState_Get())};
+    wait.call = peek_call(wait.context).identity.id;
+    log_unlock();
+    if (wait.call) wait.site = calling_site();
+    return swap_task_wait(wait);
+}
+
+struct task_wait swap_task_wait(struct task_wait wait) {
+    struct task_wait previous = {0};
+    log_lock();
+    struct thread *thread = this_thread();
+    if (thread) {
+        previous = thread->task_wait;
+        thread->task_wait = wait;
+    }
+    log_unlock();
+    return previous;
 }
 
 static PyCFunction original_set_name;

@@ -1,9 +1,12 @@
 #pragma once
 
-#include "system.h"
+#include "threads.h"
 
 extern struct hidden_thread task_thread;
 
 /* Both need the GIL. `_native.pyi` documents the arguments. */
 bool watch_tasks(int64_t period_ns, PyObject *task_type, PyObject *task_set, PyObject *greenlet_set);
 bool hook_task_names(PyObject *task_type, PyObject *on_rename);
+/* Both change the calling thread's `task_wait`, and return the previous one. */
+struct task_wait begin_task_wait(void);
+struct task_wait swap_task_wait(struct task_wait wait);

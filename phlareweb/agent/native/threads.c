@@ -90,6 +90,10 @@ void switch_meter(struct thread *thread, uint64_t call) {
     meter->is_running = call != 0;
 }
 
+bool is_waiting_for_tasks(const struct thread *thread, uint64_t call) {
+    return call && thread->task_wait.call == call && thread->task_wait.context == peek_context(thread->state);
+}
+
 void log_repeated_wall_time(struct thread *thread, int64_t cycle) {
     struct event *event = thread->wall.repeats ? log_append(EVENT_WALL_AGAIN, thread->tid, 0) : NULL;
     if (!event) return;

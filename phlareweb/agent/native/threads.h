@@ -29,6 +29,12 @@ struct thread {
          * a route whose other time is exact, so none is taken. */
         atomic_bool is_switching;
     } meter;
+    /* While this context is current, the thread only waits for the asyncio tasks of its call. */
+    struct task_wait {
+        uint64_t call;     /* 0: the thread does not wait */
+        uintptr_t context; /* only compared, so it may be stale */
+        uint32_t site;     /* the stack that waits */
+    } task_wait;
     struct wall_sample {
         int64_t at, cpu_ns; /* both clocks at the last sample */
         bool is_logged, has_call;
@@ -55,6 +61,7 @@ void threads_stop(void);
 void register_python_threads(void);
 void set_thread_state(struct thread *thread, PyThreadState *state);
 bool has_thread_state(struct thread *thread);
+bool is_waiting_for_tasks(const struct thread *thread, uint64_t call); /* needs `begin_peeking` */
 bool update_cpu_clock(struct thread *thread, int64_t now); /* returns false if the thread has ended */
 int64_t update_cpu_clocks(int64_t now); /* returns the CPU time so far that no registered thread explains */
 void log_thread_times(void);

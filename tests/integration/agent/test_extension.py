@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from phlareweb.agent.schemas import MAX_FRAMES
+from tests.integration.agent.programs import nested_loops
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.integration.agent.test_interpreters import interpreter
 from tests.support.cluster.cluster import ROOT, wait_for
@@ -91,6 +92,30 @@ def test_tasks_have_their_latest_name_and_share_the_wall_time_of_their_call(
     assert receiver.total("wall", task="all") == receiver.total("wall", __name__="call_samples") == duration_ns
     for function in ("in_generator", "in_context_manager", "in_awaitable"):
         assert receiver.total("wall", function, task="all") == pytest.approx(duration_ns / 3, rel=0.3), function
+
+
+@pytest.mark.parametrize(
+    ("program", "python"), [("job", ""), ("job", "3.14"), ("django wsgi", ""), ("django asgi", "")]
+)
+def test_a_thread_that_waits_for_a_coroutine_leaves_the_wall_time_to_it(
+    receiver: ProfileReceiver, profile: Profile, program: str, python: str
+) -> None:
+    call, caller = ({"task": "job"}, "job") if program == "job" else ({"route": "/"}, "middleware.<locals>.<lambda>")
+
+    seconds = json.loads(profile("nested_loops.py", *program.split(), python=python, PHLARE_AGENT_SAMPLE_RATE="500"))
+    wait_for(lambda: receiver.total("calls") == nested_loops.CALLS, 30, "the calls arrive")
+
+    for function in ("fetch", "save"):
+        assert receiver.total("wall", function, **call) / 1e9 == pytest.approx(seconds[function], abs=1.2), function
+    linked_ns = sum(one.value for one in receiver.select("wall", "fetch", **call) if caller in one.functions)
+    assert linked_ns > 0.8 * receiver.total("wall", "fetch", **call)
+
+
+def test_a_loop_keeps_the_wall_time_of_a_call_that_has_no_tasks(receiver: ProfileReceiver, profile: Profile) -> None:
+    seconds = json.loads(profile("nested_loops.py", "foreign_context"))
+    wait_for(lambda: receiver.total("calls") == nested_loops.CALLS, 30, "the calls arrive")
+
+    assert receiver.total("wall", "select", task="job") / 1e9 > 0.8 * sum(seconds.values())
 
 
 def test_a_suspended_greenlet_has_wall_time(receiver: ProfileReceiver) -> None:
