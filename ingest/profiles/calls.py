@@ -67,6 +67,11 @@ class Handler(NamedTuple):
         return handler_title(*self)
 
     @property
+    def is_mixture(self) -> bool:
+        """Whether the handler stands for all requests without a route."""
+        return self.name == NO_ROUTE and not self.variant
+
+    @property
     def labels(self) -> dict[str, str]:
         """The non-empty labels that identify the handler."""
         pairs = (self.label, self.name), (LABEL_METHOD, self.method), (LABEL_VARIANT, self.variant)

@@ -39,6 +39,7 @@ from ingest.releases.analysis.call_changes import CallComparison, Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals
 from ingest.releases.analysis.code_lines import PathValues, compared_values
 from ingest.releases.analysis.counted import HandlerCpu
+from ingest.releases.analysis.mixtures import without_mix_changes
 from ingest.releases.analysis.new_work import WorkSpread
 from ingest.releases.analysis.per_call import propose_changes
 from ingest.releases.analysis.permutation_test import F64
@@ -85,6 +86,7 @@ class CallComparer:
             proposal = propose_changes(self._handlers, left, right, smallest_change)
         read = cache(self._stacks)
         found = confirmed(with_new_work(proposal, read, self._spread), read)
+        found = without_mix_changes(found, proposal.mixtures, read)
         return with_causes(found, read) if finds_causes else found
 
     def handler_cpu(self) -> HandlerCpu | None:

@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.calls import LABEL_ROUTE, NO_ROUTE, WHOLE_SERVICE, Handler
+from ingest.profiles.calls import LABEL_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
 from ingest.releases.analysis.call_totals import CallSide, Mask
@@ -66,6 +66,8 @@ class Proposal:
     suspects: tuple[HandlerChange, ...] = ()
     #: The median of the factors by which the handlers' durations changed.
     duration_factor: float = 1.0
+    #: The handlers whose cost depends on the mix of requests, see :mod:`ingest.releases.analysis.mixtures`.
+    mixtures: frozenset[Handler] = frozenset()
 
 
 def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
@@ -102,7 +104,10 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
     suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
     comparison = CallComparison(changes, skipped, limits=tuple(compress(limits, limits.values())))
     hosts = dict(zip(handlers, host_factors(left, right).tolist(), strict=True))
-    return Proposal(comparison, hosts, suspects, median_factor(left, right))
+    mixtures = frozenset(one for one in compress(handlers, ~is_replayed[is_compared]) if one.is_mixture)
+    if len(mixtures) == len(handlers):
+        mixtures |= {WHOLE_SERVICE}
+    return Proposal(comparison, hosts, suspects, median_factor(left, right), mixtures)
 
 
 def _too_few(before: float, after: float) -> str:
@@ -125,9 +130,9 @@ def _changes(
         Measure.DURATION: durations,
         Measure.SQL_TIME: durations * (durations * (sql_ns[1] - sql_ns[0]) >= least_sql_ns),
     }
-    has_routes = any(one.label == LABEL_ROUTE and one.name != NO_ROUTE for one in handlers)
+    has_routes = any(one.label == LABEL_ROUTE and not one.is_mixture for one in handlers)
     for at, handler in enumerate(handlers):
-        measures = [Measure.FAILURES] if has_routes and handler.name == NO_ROUTE else list(Measure)
+        measures = [Measure.FAILURES] if has_routes and handler.is_mixture else list(Measure)
         if sizes := {one: float(points[one][at]) for one in measures if signs[one][at]}:
             yield HandlerChange(handler, _mean_call(left, at), _mean_call(right, at), sizes, {})
     common = {Measure.CPU: common_cpu, Measure.DURATION: _common_durations(left, right, durations)}
@@ -152,7 +157,7 @@ def _suspects(
         was, now = (_mixed_call(one, right.calls) for one in (left, right))
         yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
     has_grown &= ((after - before) * right.calls >= _SUSPECT_NS) & (points >= 100 * smallest_change)
-    has_grown &= [one not in known and one.name != NO_ROUTE for one in handlers]
+    has_grown &= [one not in known and not one.is_mixture for one in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
     for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MOST_SUSPECTS]:

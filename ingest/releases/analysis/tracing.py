@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure
+from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
 from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_NS
 from ingest.releases.analysis.new_work import WorkSpread, new_work
@@ -25,6 +25,9 @@ _UNEVEN: Final = 1.5
 _REPORTED: Final = 0.8
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
 _EVEN_RISE: Final = "The CPU time grew across the service; a slower machine can cause that too."
+#: A handler that lasts this many times as long, beyond the others, is never passed in silence.
+_NOTED_FACTOR: Final = 2.0
+_UNEXPLAINED: Final = "it lasts much longer, but no line of your code explains that; a busy host can"
 _BUSY_HOST: Final = (
     "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
     "so smaller changes in duration were not judged."
@@ -50,7 +53,7 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
     if proposal.comparison.changes is None:
         return proposal.comparison
     found: list[HandlerChange] = []
-    traced, limits = 0, proposal.comparison.limits
+    traced, limits, skipped = 0, proposal.comparison.limits, proposal.comparison.not_compared
     for one in sorted(_worst_first(proposal.comparison.changes), key=lambda one: one.handler == WHOLE_SERVICE):
         sign, change = one.signs.get(Measure.DURATION, 0), None
         host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
@@ -60,10 +63,13 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
             change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
             if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
+            elif change is None and _is_only_much_longer(one, host_factor):
+                skipped = (*skipped, UncomparedHandler(one.handler, _UNEXPLAINED))
         found.append(
             change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
         )
-    return replace(proposal.comparison, changes=_worst_first([one for one in found if one.sizes]), limits=limits)
+    changes = _worst_first([one for one in found if one.sizes])
+    return replace(proposal.comparison, changes=changes, not_compared=skipped, limits=limits)
 
 
 def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison:
@@ -85,6 +91,11 @@ def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
         before and after and after - host_factor * before >= max(LEAST_NS, LEAST_CHANGE * host_factor * before)
         for before, after in pairs
     )
+
+
+def _is_only_much_longer(one: HandlerChange, host_factor: float) -> bool:
+    before, after = (side.duration_ns or 0.0 for side in (one.left, one.right))
+    return one.sizes.keys() <= {*_TIMES} and after >= _NOTED_FACTOR * host_factor * before
 
 
 def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:

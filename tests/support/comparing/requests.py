@@ -73,7 +73,7 @@ def serve(
     for start_s in range(*during, _UPLOAD_S):
         sums: dict[str, dict[tuple, list[float]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
         for view in views:
-            method, _, route = view.name.rpartition(" ")
+            method, _, route = view.name.partition(" ") if " " in view.name else ("", "", view.name)
             own = (("method", method), ("route", route))[not method :]
             calls = view.per_second * _UPLOAD_S
             for _ in range(int(calls if replay else calls * rng.uniform(0.5, 1.5) + rng.random())):

@@ -271,3 +271,37 @@ def test_a_rare_route_of_uneven_cost_does_not_hide_a_slower_route() -> None:
     sitemap = View("GET /sitemap", 0.2, (Work("sitemap", 10, 100), Work("sitemap", 11, 2000, chance=0.3)))
     found = verdict(released([*on_machine(WIDE[:1], 1.2), *WIDE[1:], sitemap], [*WIDE, sitemap]))
     assert [one["name"] for one in found["handlers"]] == ["/a"]
+
+
+def unrouted(*views: View) -> list[View]:
+    return [replace(one, name="GET [no route]") for one in views]
+
+
+@pytest.mark.parametrize("frequent", [ORDER, STOCK], ids=["computes", "waits"])
+def test_another_mix_of_requests_without_routes_neither_fails_nor_gets_a_tick(frequent: View) -> None:
+    before, after = (unrouted(replace(CART, per_second=3), replace(frequent, per_second=rate)) for rate in (0.5, 5))
+    found = verdict(released(after, before))
+    assert as_markdown(found, LIMIT).count("❔") == 1
+    assert "another mix of requests looks the same): GET [no route]" in found["caveat"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (SITE, [plus(CART, N_PLUS_1), ORDER, STOCK]),
+        (SITE, [plus(CART, FAILING), ORDER, STOCK]),
+        (SITE, [plus(CART, replace(PARTNER, function="audit", wait_ms=150)), ORDER, STOCK]),
+        ([ORDER], [plus(ORDER, *ORDER.work)]),
+    ],
+    ids=["queries", "failures", "new wait", "only endpoint"],
+)
+def test_a_regression_that_traffic_cannot_explain_fails_without_routes(
+    before: Sequence[View], after: Sequence[View]
+) -> None:
+    assert LIMIT.exceeded(verdict(released(unrouted(*after), unrouted(*before))))
+
+
+def test_a_much_longer_route_without_a_cause_gets_no_tick() -> None:
+    found = verdict(released([ORDER], [ORDER], busy=4))
+    assert as_markdown(found, LIMIT).count("❔") == 1
+    assert found["caveat"].endswith("a busy host can): POST /cart.")

@@ -1,0 +1,51 @@
+"""Judges the requests of an application whose framework supplies no routes.
+
+All its endpoints are one handler, whose mean cost follows the traffic. A change therefore counts only if one kind of
+request would have to be ten times as frequent to explain it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from dataclasses import replace
+from typing import Final
+
+from ingest.profiles.calls import Handler
+from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, Measure, UncomparedHandler
+from ingest.releases.analysis.code_lines import grown_line, without_imports
+from ingest.releases.analysis.tracing import StackReader
+
+_MOST_SHIFT: Final = 10.0
+_REASON: Final = "the cost changed, but without routes another mix of requests looks the same"
+_PROBLEM: Final = "The requests have no routes."
+
+
+def without_mix_changes(comparison: CallComparison, mixtures: Container[Handler], read: StackReader) -> CallComparison:
+    """List the ``mixtures`` as not compared if traffic can explain their change. Failures always count."""
+    kept: list[HandlerChange] = []
+    skipped: list[UncomparedHandler] = []
+    for one in comparison.changes or ():
+        if one.handler not in mixtures or _is_beyond_traffic(one, read):
+            kept.append(one)
+        elif Measure.FAILURES in one.sizes:
+            kept.append(replace(one, sizes={Measure.FAILURES: one.sizes[Measure.FAILURES]}, causes={}))
+        else:
+            skipped.append(UncomparedHandler(one.handler, _REASON))
+    if not kept and not skipped:
+        return comparison
+    not_compared = (*skipped, *comparison.not_compared)
+    return replace(comparison, changes=tuple(kept) or None, not_compared=not_compared, problem="" if kept else _PROBLEM)
+
+
+def _is_beyond_traffic(one: HandlerChange, read: StackReader) -> bool:
+    for measure, sign in one.signs.items():
+        if measure is Measure.FAILURES:
+            continue
+        cheap, dear = (one.left, one.right)[::sign]
+        # A duration that 5 % of the calls reached is now reached by 50 %.
+        if cheap.p95_ns and dear.median_ns and dear.median_ns > cheap.p95_ns:
+            return True
+        smaller, larger = map(without_imports, read(one.handler, measure)[::sign])
+        if grown_line(smaller, larger, _MOST_SHIFT):
+            return True
+    return False
