@@ -7,7 +7,12 @@ from functools import wraps
 from typing import Any
 
 from phlareweb.agent.integrations.asgi import asgi_boundary
-from phlareweb.agent.integrations.requests import RunningRequest, note_handled_error, running_request
+from phlareweb.agent.integrations.requests import (
+    RunningRequest,
+    note_errors_of_responses,
+    note_handled_error,
+    running_request,
+)
 from phlareweb.agent.integrations.wsgi import StreamedBody, wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
 
@@ -74,16 +79,8 @@ def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
     signals.got_request_exception.connect(note_handled_error)
 
 
-def _hook_rest_framework(_profiler: ProcessProfiler, views: Any) -> None:
-    """Django sends no signal for an exception that Django REST framework turns into a response."""
-    original = views.APIView.handle_exception
-
-    @wraps(original)
-    def handle_exception(*arguments: Any, **keywords: Any) -> Any:
-        note_handled_error()
-        return original(*arguments, **keywords)
-
-    views.APIView.handle_exception = handle_exception
+def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:
+    note_errors_of_responses(module.HttpResponseBase)
 
 
 def _hook_wagtail(_profiler: ProcessProfiler, hooks: Any) -> None:
@@ -99,6 +96,6 @@ HOOKS = {
     "django.core.handlers.base": _hook_base_handler,
     "django.core.handlers.wsgi": _hook_wsgi,
     "django.core.signals": _hook_signals,
-    "rest_framework.views": _hook_rest_framework,
+    "django.http.response": _hook_response,
     "wagtail.hooks": _hook_wagtail,
 }

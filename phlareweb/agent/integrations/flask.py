@@ -7,7 +7,7 @@ from functools import partial, wraps
 from typing import Any
 
 from phlareweb.agent.integrations.jobs import job_labels, run_job
-from phlareweb.agent.integrations.requests import note_handled_error, running_request
+from phlareweb.agent.integrations.requests import note_errors_of_responses, note_handled_error, running_request
 from phlareweb.agent.integrations.wsgi import wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
 
@@ -75,6 +75,7 @@ def _hook_response(profiler: ProcessProfiler, module: Any) -> None:
         return func
 
     module.Response.call_on_close = call_on_close
+    note_errors_of_responses(module.Response)
 
 
 HOOKS = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from functools import wraps
 from typing import Any
 
 from phlareweb.agent.calls import current_call
@@ -79,6 +80,20 @@ def note_handled_error(*_arguments: object, **_keywords: object) -> None:
     """Store the exception that is being handled in the current request."""
     if request := running_request():
         request.handled_error = sys.exception()
+
+
+def note_errors_of_responses(response_class: Any) -> None:
+    """Hook a class, so that a response that the application builds in an ``except`` block names that exception."""
+    original = response_class.__init__
+
+    @wraps(original)
+    def initialize(*arguments: Any, **keywords: Any) -> None:
+        # An error page may handle exceptions of its own, as Django's does if it has no template.
+        if sys.exception() is not None and (request := running_request()) and request.handled_error is None:
+            request.handled_error = sys.exception()
+        original(*arguments, **keywords)
+
+    response_class.__init__ = initialize
 
 
 def sole_error(error: BaseException) -> BaseException:

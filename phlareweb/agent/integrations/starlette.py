@@ -8,7 +8,7 @@ from typing import Any
 
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.jobs import job_labels
-from phlareweb.agent.integrations.requests import note_handled_error, running_request
+from phlareweb.agent.integrations.requests import note_errors_of_responses, note_handled_error, running_request
 from phlareweb.agent.profiler import ProcessProfiler
 
 
@@ -69,6 +69,10 @@ def _hook_exception_handler(_profiler: ProcessProfiler, module: Any) -> None:
     module._lookup_exception_handler = look_up
 
 
+def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:
+    note_errors_of_responses(module.Response)
+
+
 def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
     original = module.BackgroundTask.__call__
 
@@ -95,5 +99,6 @@ HOOKS = {
     "starlette._exception_handler": _hook_exception_handler,
     "starlette.applications": _hook_application,
     "starlette.background": _hook_background,
+    "starlette.responses": _hook_response,
     "starlette.routing": _hook_routing,
 }

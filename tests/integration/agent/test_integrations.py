@@ -110,6 +110,7 @@ CALLS_AND_FAILURES = {
         {"ValueError": 1},
     ),
     "rest_extensions": ({"/flask": 2, "/django": 2}, {"KeyError": 1, "Unavailable": 1}),
+    "caught_errors": ({"/<status>": 4, "/{status}": 2}, {"KeyError": 1, "OSError": 1, "EOFError": 1}),
     "dramatiq": ({"parse": 3}, {"ValueError": 1}),
     "grpc threads": GRPC,
     "grpc asyncio": GRPC,

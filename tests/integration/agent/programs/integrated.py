@@ -112,6 +112,36 @@ def rest_extensions():
     assert [Client().get(url).status_code for url in ("/django?1", "/django")] == [503, 404]
 
 
+def caught_errors():
+    import django
+    import fastapi
+    import flask
+    from django.conf import settings
+    from django.http import JsonResponse
+    from django.test import Client
+    from django.urls import path
+    from fastapi.testclient import TestClient
+
+    def catching(error, respond):
+        def view(_request=None, status=0):
+            try:
+                raise error
+            except error:
+                return respond(int(status))
+
+        return view
+
+    view = catching(KeyError, lambda status: JsonResponse({}, status=status))
+    settings.configure(ROOT_URLCONF=(path("<status>", view),), ALLOWED_HOSTS=["*"])
+    django.setup()
+    wsgi, asgi = flask.Flask("shop"), fastapi.FastAPI()
+    wsgi.get("/<status>")(catching(OSError, lambda status: (flask.jsonify({}), status)))
+    asgi.get("/{status}", response_class=fastapi.Response)(catching(EOFError, lambda one: fastapi.Response("", one)))
+    assert "200" in asgi.openapi()["paths"]["/{status}"]["get"]["responses"]  # from the signature of the response class
+    for client in (Client(), wsgi.test_client(), TestClient(asgi)):
+        assert [client.get(f"/{status}").status_code for status in (500, 404)] == [500, 404]
+
+
 def page_types(folder):
     """Serves pages as Wagtail does: one catch-all route, whose view calls the hooks ``before_serve_page``."""
     Path(folder, "wagtail").mkdir()
