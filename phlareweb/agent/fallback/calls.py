@@ -19,7 +19,7 @@ from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels,
 from phlareweb.agent.queries import awaiting
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
-from phlareweb.agent.stacks import cut, stack_of
+from phlareweb.agent.stacks import cut, stack_of, without_dispatch
 from phlareweb.agent.template_frames import node_address, renderers
 
 #: The cache of stacks is emptied when it has more entries.
@@ -150,7 +150,7 @@ class CallCounter:
         """See :attr:`Recorder.count_query`."""
         if not self.is_counting:
             return
-        duration_ns, stack = now_ns() - start_ns, self._stack(sys._getframe(1).f_back)
+        duration_ns, stack = now_ns() - start_ns, without_dispatch(self._stack(sys._getframe(1).f_back))
         if isinstance(callers := self._stack(suspended) if suspended else awaiting.get(), tuple):
             stack = cut(stack + callers)
         if statement:

@@ -40,6 +40,7 @@ def check_counts(receiver: ProfileReceiver, program: str) -> None:
     frame = (f"{program}.<locals>.cart", line)
     per_item = [one for one in receiver.select("queries") if frame in zip(one.functions, one.lines, strict=True)]
     assert sum(one.value for one in per_item) == CARTS * ITEMS
+    assert all("exec" in one.functions[0] for one in per_item), {one.functions[0] for one in per_item}
 
 
 @pytest.mark.parametrize("program", ["django_sync", "django_async", "flask", "fastapi"])
