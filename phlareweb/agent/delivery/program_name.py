@@ -27,12 +27,11 @@ _WRAPPER_OPTIONS = frozenset(
     | {"--package", "--project", "--python", "--spec", "--with", "--with-editable", "--with-requirements"}
 )
 #: The options of servers whose value can look like an application.
-_SERVER_OPTIONS = frozenset(
-    {"-b", "-c", "-e", "-k", "--bind", "--config", "--host", "--http", "--listen", "--logger-class", "--loop"}
-    | {"--worker-class", "--ws"}
-)
+_SERVER_OPTIONS = frozenset({"-b", "-c", "--bind", "--config", "--http", "--loop", "--ws"})
 _PYTHON = r"(?:python|pypy)[0-9.t]*"
 _APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[\w.()]+)?"
+#: Unlike ``_APPLICATION``, this matches no file name, class or port.
+_CERTAIN_APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[A-Za-z_].*|\.[aw]sgi)"
 
 
 def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
@@ -62,7 +61,8 @@ def application_package(command: Sequence[str]) -> str:
         found = _celery_application(command)
     else:
         words = command[min((at for at, name in enumerate(names) if name in _SERVERS), default=len(names)) :]
-        found = _served_package(word for before, word in pairwise(words) if before not in _SERVER_OPTIONS)
+        arguments = (word for before, word in pairwise(words) if before not in _SERVER_OPTIONS)
+        found = next((match[1] for word in arguments if (match := re.fullmatch(_CERTAIN_APPLICATION, word))), "")
     return "" if found in ("celery", "django") else found
 
 

@@ -63,7 +63,8 @@ def test_the_earlier_rule_names_the_script_or_the_folder(command: str, name: str
     [
         ("/venv/bin/python /venv/bin/gunicorn --workers 4 shop.wsgi", "shop"),
         ("gunicorn -k uvicorn.workers.UvicornWorker --bind localhost:8000 shop.asgi", "shop"),
-        ("gunicorn shop.app:create_app()", "shop"),
+        ("gunicorn --pid app.pid --statsd-host statsd:8125 -b unix:app.sock shop.wsgi", "shop"),
+        ("gunicorn shop.app:create_app('production')", "shop"),
         ("uv run uvicorn --loop uvloop app.main:app", "app"),
         ("python -m celery --app=shop.tasks worker", "shop"),
         ("celery worker", ""),
