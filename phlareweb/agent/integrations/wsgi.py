@@ -11,12 +11,11 @@ from phlareweb.agent.profiler import ProcessProfiler
 
 
 def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap the ``__call__`` method of a WSGI application. WebSockets are not calls."""
+    """Wrap the ``__call__`` method of a WSGI application."""
 
     @wraps(original)
     def serve(application: Any, environ: Any, start_response: Any) -> Any:
-        is_websocket = "HTTP_UPGRADE" in environ and str(environ["HTTP_UPGRADE"]).lower() == "websocket"
-        if is_websocket or ((outer := running_request()) and not outer.is_routed):
+        if (outer := running_request()) and not outer.is_routed:
             return original(application, environ, start_response)
         request = RunningRequest(profiler, environ.get("REQUEST_METHOD"))
 

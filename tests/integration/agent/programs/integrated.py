@@ -61,10 +61,8 @@ def bodies():
     for name in ("broken", "cancelled", "abandoned"):
         app.add_url_rule(f"/{name}", name, chunks)
     app.add_url_rule("/file", "file", lambda: send_file(io.BytesIO(b"a"), "text/plain"))
-    app.add_url_rule("/socket", "socket", lambda: "a", websocket=True)
     app.add_url_rule("/batch", "batch", lambda: app.test_client().get("/file").text)
 
-    assert app.test_client().get("/socket", headers={"Connection": "Upgrade", "Upgrade": "WebSocket"}).text == "a"
     assert type(get("/file")) is FileWrapper
     with suppress(EOFError):
         list(get("/broken"))
