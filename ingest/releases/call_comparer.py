@@ -137,6 +137,7 @@ class CallComparer:
             instances if counted.source is CallSource.METRIC else steps.merged(1),
             [histograms.get((at, 0), DurationHistogram()) for at in range(len(self._handlers))],
             sum(float(one.values[self._cpu] @ one.covered) for one in counted.series if self._cpu in one.values),
+            has_several_instances=max(counted.instances, len(instances.calls)) > 1,
         )
 
     def _with_instances(self, side: CallSide, sel: Selection, counted: CountedCalls) -> CallSide:

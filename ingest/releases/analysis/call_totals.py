@@ -55,6 +55,8 @@ class CallSide(NamedTuple):
     cpu_ns: float  #: the total of the side, including the time outside calls
     #: Each handler's queries per call including the warm-up; None if ``steps`` includes it.
     whole_queries: F64 | None = None
+    #: Known even while ``instances`` has only their sum, because they have not been read yet.
+    has_several_instances: bool = False
 
     @property
     def calls(self) -> F64:
@@ -102,7 +104,8 @@ class CallSide(NamedTuple):
         """Return the side with only some of its handlers."""
         histograms = list(compress(self.histograms, handlers))
         queries = None if self.whole_queries is None else self.whole_queries[handlers]
-        return CallSide(self.steps.of(handlers), self.instances.of(handlers), histograms, self.cpu_ns, queries)
+        steps, instances = self.steps.of(handlers), self.instances.of(handlers)
+        return self._replace(steps=steps, instances=instances, histograms=histograms, whole_queries=queries)
 
     def without_warm_up(self) -> CallSide:
         """Drop each handler's first step if its calls were much dearer, as when they import code and fill caches."""

@@ -24,6 +24,7 @@ from ingest.releases.analysis.comparison import (
     FunctionCost,
     verdict_of,
 )
+from ingest.releases.analysis.cpu_time import LEAST_COMMON_CHANGE
 from ingest.releases.analysis.permutation_test import F64
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
@@ -116,7 +117,10 @@ def _by_handler(
         return one
     calls = cpu.calls[1]
     before, after = np.average((parts * cpu.mean_ns)[:, is_run], axis=1, weights=calls[is_run]).tolist()
-    if sign * (after - before) <= 0:
+    # Functions of unchanged code also speed up and slow down unevenly. A small change must show in its handlers.
+    is_small = max(before, after) < (1 + LEAST_COMMON_CHANGE) * min(before, after) and sign not in cpu_signs
+    handlers_added_ns = np.average((cpu.mean_ns[1] - cpu.mean_ns[0])[is_run], weights=calls[is_run])
+    if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
         return None
     is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= _EVERYWHERE * calls.sum()
     was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})

@@ -1,8 +1,9 @@
 """Tests the CPU time per call of each route or task.
 
-The same code takes more CPU time on a busy or slower machine. This noise affects all handlers of a process alike, so
+The CPU time of the same code depends on the machine and its load. This noise affects all handlers of a process, so
 each handler is tested against the other handlers in the same time steps and instances. If most handlers change
-together, no handlers remain as a reference, and the change is reported only if it is large.
+together, no handlers remain as a reference. The change is then reported only if it is large, and if the durations do
+not contradict it.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from ingest.profiles.call_rows import ROUGH_NS
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals, Mask
+from ingest.releases.analysis.durations import LEAST_CHANGE as LEAST_DURATION_CHANGE
 from ingest.releases.analysis.durations import quantile_signs
 from ingest.releases.analysis.permutation_test import F64, Ratios
 from ingest.releases.analysis.significance import CALL_INTERVALS, Observed, lasts, significant_signs
@@ -24,6 +26,9 @@ from ingest.releases.analysis.significance import CALL_INTERVALS, Observed, last
 #: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
 #: show in the handler's plain cost.
 LEAST_CHANGE: Final = 0.1
+#: The smallest decrease if a side has one instance. Two processes of the same code can differ by this much for their
+#: whole life. Smaller increases are still reported, because a missed regression costs more than a missed improvement.
+_LEAST_SINGLE_DECREASE: Final = 0.15
 #: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
 #: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
 LEAST_COMMON_CHANGE: Final = 0.3
@@ -37,6 +42,12 @@ _EVEN_SPREAD: Final = 0.05
 _LEAST_STEADY: Final = 3
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 _UNDECIDED: Final = (0.4, 0.6)
+#: A machine changes the speed of some code up to this many times as much as the rest, depending on its use of caches.
+_MOST_UNEVEN: Final = 2.0
+#: A call takes up to this many times the CPU time on an idle host as on a busy one.
+_MOST_IDLE_FACTOR: Final = 1.6
+#: The weighted quantile that represents the handlers that changed least. The minimum itself is too noisy.
+_LEAST_CHANGED: Final = 0.1
 #: The number of intervals that each side is divided into to test all handlers together.
 _COMMON_INTERVALS: Final = 6
 #: With few steps or samples, the CPU time must change by this factor and by this much in total.
@@ -92,18 +103,41 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    margin = _unevenness(changes, signs.astype(np.float64) * shared)
-    is_own = signs * (changes - shared) >= math.log1p(LEAST_CHANGE) + margin
-    least = np.log1p(np.where(is_own, LEAST_CHANGE / 2, LEAST_COMMON_CHANGE))
-    significant: I64 = signs * (signs * changes >= least)
+    is_single = not all(one.has_several_instances for one in sides)
+    least = np.log1p(np.where(is_single & (signs < 0), _LEAST_SINGLE_DECREASE, LEAST_CHANGE))
+    is_large = signs * changes >= math.log1p(LEAST_COMMON_CHANGE)
+    least += ~is_large * _unevenness(changes, (_MOST_UNEVEN - 1) * shared * signs.astype(np.float64))
+    is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(LEAST_CHANGE / 2))
+    is_widespread = is_large & _is_beyond_machine(signs, changes, cpu_ns[0]) & ~_is_contradicted(sides, changes)
+    significant: I64 = signs * (is_own | is_widespread)
     return significant
 
 
-def _unevenness(changes: F64, most: F64) -> F64:
-    """Return, for each handler, how much the other handlers' changes differ beyond noise, up to ``most``.
+def _is_beyond_machine(signs: I64, changes: F64, cpu_ns: F64) -> Mask:
+    """Return whether each change is more than the machine explains, judged by the handlers that changed least."""
+    lowest, highest = _voted_quantiles(changes, cpu_ns, (_LEAST_CHANGED, 1 - _LEAST_CHANGED))
+    explained = _MOST_UNEVEN * np.where(signs > 0, lowest, -highest)
+    found: Mask = signs * changes - explained >= math.log1p(LEAST_CHANGE)
+    return found
 
-    A busy machine slows some code up to twice as much as the rest, depending on its use of the CPU's caches.
+
+def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
+    """Return, for each change in CPU time, whether the waiting of most handlers changed in the opposite direction.
+
+    A core that idles between requests may lose its caches and its frequency. So when the load of a host falls, calls
+    can take more CPU time and still end sooner. More work cannot have that effect.
     """
+    before, after = (one.mean(Measure.DURATION) for one in sides)
+    expected = before + sides[1].mean(Measure.CPU) - sides[0].mean(Measure.CPU)
+    is_known = np.minimum.reduce([before, after, expected]) > 0
+    waiting = float(np.median(np.log(after[is_known] / expected[is_known]))) if is_known.any() else 0.0
+    is_opposite = -np.sign(changes) * waiting >= math.log1p(LEAST_DURATION_CHANGE)
+    found: Mask = is_opposite & (np.abs(changes) < math.log(_MOST_IDLE_FACTOR))
+    return found
+
+
+def _unevenness(changes: F64, most: F64) -> F64:
+    """Return, for each handler, how much the other handlers' changes differ beyond noise, up to ``most``."""
     found = np.zeros(len(changes))
     for at in np.flatnonzero(most > 0).tolist() if len(changes) > 1 else ():
         found[at] = np.clip(np.ptp(np.delete(changes, at)) - _EVEN_SPREAD, 0.0, most[at])
@@ -126,8 +160,12 @@ def shared_change(changes: F64, cpu_ns: F64) -> float:
 
     If the handlers' changes disagree, the value nearest to 0 is preferred.
     """
+    return float(np.clip(0.0, *_voted_quantiles(changes, cpu_ns, _UNDECIDED)))
+
+
+def _voted_quantiles(changes: F64, cpu_ns: F64, quantiles: tuple[float, float]) -> F64:
     votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
-    return float(np.clip(0.0, *np.quantile(changes, _UNDECIDED, weights=votes, method="inverted_cdf")))
+    return np.quantile(changes, quantiles, weights=votes, method="inverted_cdf")
 
 
 def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
@@ -140,6 +178,8 @@ def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
 
     left, right = map(index, steps)
     change = math.log(right.overall[0] / left.overall[0])
+    if _is_contradicted(sides, np.array(change)):
+        return 0
     # The load of a machine drifts, so more intervals do not average it out. More instances do.
     over_time = np.mean([_log_variance(one.merged(_COMMON_INTERVALS)) for one in (left, right)])
     over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)

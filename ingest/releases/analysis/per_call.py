@@ -44,14 +44,16 @@ _MOST_SUSPECTS: Final = 3
 _RENAMED: Final = 2 / 3
 #: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
 _TOGETHER: Final = 0.6
-#: Fewer handlers do not show the speed of the machine.
-_LEAST_REFERENCES: Final = 4
-#: A rise in the CPU time of most handlers is mentioned from this fraction on, even if it is no finding.
-_NOTED_RISE: Final = 0.15
+#: A change in the CPU time of most handlers is mentioned from this fraction on, even if it is no finding.
+_NOTED_CHANGE: Final = 0.15
 
 _OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
 _SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
 _COMMON_RISE: Final = "Most routes and tasks take {:.0f} % more CPU time per call; a slower machine can cause that too."
+_COMMON_FALL: Final = (
+    "Most routes and tasks take {:.0f} % less CPU time per call; "
+    "a faster machine can cause that too, and can hide a small regression."
+)
 _NO_OUTCOMES: Final = "Failures and percentiles were not compared, because only one side's profiler sends them."
 
 
@@ -94,10 +96,11 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
         return Proposal(CallComparison(tuple(new), skipped))
     handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
     changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change), *new)
-    is_reported = any(one.handler == WHOLE_SERVICE and Measure.CPU in one.sizes for one in changes)
-    common = 0.0 if is_reported else _cpu_factor(left, right) - 1
+    reported = {one.handler for one in changes if Measure.CPU in one.sizes}
+    common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
     limits = {
-        _COMMON_RISE.format(100 * common): common >= _NOTED_RISE,
+        _COMMON_RISE.format(100 * common): common >= _NOTED_CHANGE and WHOLE_SERVICE not in reported,
+        _COMMON_FALL.format(-100 * common): common <= -_NOTED_CHANGE,
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }
@@ -225,12 +228,13 @@ def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
     )
 
 
-def _cpu_factor(left: CallSide, right: CallSide) -> float:
+def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:
     """Return the factor by which the CPU time of most handlers changed, as it does with the speed of the machine."""
     before, after = left.mean(Measure.CPU), right.mean(Measure.CPU)
     is_known = left.has_steps & right.has_steps & (before > 0) & (after > 0)
-    if is_known.sum() < _LEAST_REFERENCES:
+    if 2 * (is_known & is_reference).sum() <= is_known.sum():
         return 1.0
+    is_known &= is_reference
     change = shared_change(np.log(after[is_known] / before[is_known]), (before * left.calls)[is_known])
     return float(np.exp(change))
 

@@ -11,7 +11,7 @@ from ingest.attention.releases import judge_releases
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.documents import handler_document
-from ingest.releases.analysis.summary import sentence
+from ingest.releases.analysis.summary import caveat, sentence
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.comparing.traffic import CPU, Route, Traffic
@@ -70,6 +70,42 @@ def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
         ("/cart", 1),
         ("/search", 1),
     }
+
+
+def scaled(factors: Sequence[float], wait_ms: float = 0) -> list[Route]:
+    return [
+        replace(one, cpu_ms=one.cpu_ms * factor, wait_ms=wait_ms) for one, factor in zip(ROUTES, factors, strict=True)
+    ]
+
+
+def test_routes_that_follow_an_uneven_machine_are_not_named() -> None:
+    found, _ = compared(released(scaled([1.2, 1.36, 1.27])))
+    assert found.verdict == "equal"
+    assert "% more CPU time per call; a slower machine" in caveat(found)
+
+
+def test_a_slower_release_is_not_faster_because_a_busy_host_needs_less_cpu_time() -> None:
+    found, _ = compared(released(scaled([0.95, 0.72, 0.72], wait_ms=25)))
+    assert found.verdict == "equal"
+    assert "% less CPU time per call; a faster machine can cause that too, and can hide" in caveat(found)
+
+
+@pytest.mark.parametrize(("factor", "wait_ms", "verdict"), [(1.4, 0, "equal"), (1.4, 30, "slower"), (1.8, 0, "slower")])
+def test_a_moderate_common_rise_is_only_mentioned_if_the_host_became_idle(
+    factor: float, wait_ms: float, verdict: str
+) -> None:
+    found, _ = compared(released(scaled([factor] * 3, wait_ms), scaled([1] * 3, wait_ms=30)))
+    assert found.verdict == verdict
+    assert "a slower machine can cause that too" in caveat(found)
+
+
+@pytest.mark.parametrize(("factor", "pods", "verdict"), [(0.88, 1, "equal"), (0.88, 3, "faster"), (0.83, 1, "faster")])
+def test_a_small_improvement_needs_more_than_one_instance(factor: float, pods: int, verdict: str) -> None:
+    traffic = Traffic()
+    for pod in range(pods):
+        traffic.run((0, SECONDS), ROUTES, version="1.4", pod=f"a{pod}")
+        traffic.run((SECONDS, 2 * SECONDS), scaled([1, factor, 1]), version="1.5", pod=f"b{pod}")
+    assert compared(traffic)[0].verdict == verdict
 
 
 def test_a_route_with_less_than_a_second_of_cpu_time_is_not_judged() -> None:

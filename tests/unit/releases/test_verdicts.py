@@ -220,6 +220,14 @@ def test_a_large_common_rise_fails_and_names_the_machine_unless_a_line_accounts_
     assert ["a slower machine" in one["caveat"] for one in (even, added)] == [True, False]
 
 
+@pytest.mark.parametrize(("price_ms", "fails"), [(50, False), (60, True)])
+def test_a_small_growth_of_a_function_counts_only_if_its_routes_grew(price_ms: float, fails: bool) -> None:
+    def site(price: float, render: float) -> list[View]:
+        return [View(f"GET /{one}", 3, (Work(one, 5, price, library="sum"), Work(one, 9, render))) for one in "abc"]
+
+    assert bool(LIMIT.exceeded(verdict(released(site(price_ms, 36), site(60, 30))))) is fails
+
+
 def test_an_evenly_slower_machine_does_not_hide_a_slower_route() -> None:
     site = [replace(one, per_second=3) for one in WIDE[:3]]
     found = verdict(released(on_machine([*on_machine(site[:1], 1.16), *site[1:]], 1.1), site))
