@@ -17,10 +17,10 @@ _COORDINATION_FILES = (
     "/asyncio/locks.py",
     "/asyncio/queues.py",
     "/asyncio/taskgroups.py",
+    "/gevent/thread.py",
 )
 _COORDINATION_FUNCTIONS = ("_wait", "wait_for", "TaskGroup.__aexit__", "SyncToAsync.__call__")
-#: Samples explain at most twice their weight and this much more. A call may also wait where it has no stack, such as a
-#: stream between two chunks.
+#: Samples explain at most twice their weight and this much more.
 _SAMPLING_ERROR_NS = 10**9
 
 
@@ -51,23 +51,36 @@ class WallAttribution:
         self.sampled: defaultdict[LabelPairs, Samples] = defaultdict(dict)
         #: Represents the few short calls of an upload that has no sample of its own.
         self._previous: dict[LabelPairs, Samples] = {}
+        self._unexplained_ns: Counter[LabelPairs] = Counter()
 
     def settle(self, samples: Samples) -> None:
         """Add the wall time since the last call to ``samples``."""
         for labels, duration_ns in (+self.durations).items():
-            if sampled := self.sampled[labels]:
+            sampled = self.sampled[labels]
+            explained_ns = self._explained_ns(labels, duration_ns, sum(weight for weight, _ in sampled.values()))
+            if sampled:
                 previous = self._previous[labels] = {}
                 for (stack, pairs), (weight, _) in sampled.items():
                     add_sample(
                         previous, (stack, tuple([one for one in pairs if one[0] not in (TRACE_ID, SPAN_ID)])), weight, 0
                     )
-            elif duration_ns < MAX_UNSAMPLED_NS:
+            elif 0 < explained_ns < MAX_UNSAMPLED_NS:
                 sampled = self._previous.get(labels, {})
-            weights = [weight for weight, _ in sampled.values()]
-            shares = divide(min(duration_ns, 2 * sum(weights) + _SAMPLING_ERROR_NS), weights)
+            shares = divide(explained_ns, [weight for weight, _ in sampled.values()])
             for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
                 add_sample(samples, key, share_ns, count)
             if rest_ns := duration_ns - sum(shares):
                 add_sample(samples, ((NOT_SAMPLED,), labels), rest_ns, 0)
         self.durations.clear()
         self.sampled.clear()
+
+    def _explained_ns(self, labels: LabelPairs, duration_ns: int, sampled_ns: int) -> int:
+        """Return the part of a duration that belongs to the sampled stacks.
+
+        A call may wait where the sampler sees no stack: between the chunks of a stream, or in a task of Trio. Scaling
+        the samples would charge that wait to the code that ran. The deficit is summed over uploads (a CUSUM test),
+        because one upload of a rare handler cannot show it.
+        """
+        deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - 2 * sampled_ns)
+        self._unexplained_ns[labels] = min(deficit_ns, 2 * _SAMPLING_ERROR_NS)
+        return min(duration_ns, sampled_ns) if deficit_ns > _SAMPLING_ERROR_NS else duration_ns

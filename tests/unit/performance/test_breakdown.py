@@ -41,6 +41,11 @@ def test_calls_without_samples_are_extrapolated_only_from_enough_others(calls: i
     assert [one.value for one in extrapolated(wall, calls)] == values
 
 
+def test_a_long_wait_without_a_stack_is_not_charged_to_the_sampled_lines() -> None:
+    wall = [StackCost(LINES[1], LINES[1], CostKind.WAIT, 20e6), StackCost(NO_SITE, NOT_SAMPLED, CostKind.WAIT, 900e6)]
+    assert extrapolated(wall, 100) == wall
+
+
 def test_concurrent_waits_share_the_duration() -> None:
     wall = [StackCost(line, line, CostKind.WAIT, value) for line, value in ((LINES[1], 90), (LINES[2], 45))]
     assert [row.now.total for row in line_rows(split_duration(90, wall, [], []), [], True)] == pytest.approx([60, 30])
