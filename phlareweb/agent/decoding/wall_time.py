@@ -9,17 +9,8 @@ from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS, divide
 from phlareweb.agent.decoding.events import SamplerEvent
 from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs, Samples
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
+from phlareweb.agent.waits import wait_rank
 
-#: Where a thread or task usually waits for another one.
-_COORDINATION_FILES = (
-    "/threading.py",
-    "/queue.py",
-    "/asyncio/locks.py",
-    "/asyncio/queues.py",
-    "/asyncio/taskgroups.py",
-    "/gevent/thread.py",
-)
-_COORDINATION_FUNCTIONS = ("_wait", "wait_for", "TaskGroup.__aexit__", "SyncToAsync.__call__")
 #: Samples explain at most twice their weight and this much more.
 _SAMPLING_ERROR_NS = 10**9
 
@@ -28,19 +19,9 @@ def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent
     """Of the samples of one call's threads or tasks at one instant, return those that the others wait for."""
     if len(simultaneous) == 1:
         return simultaneous
-    ranks = list(map(_rank, simultaneous))
+    ranks = [wait_rank(event.stack, bool(event.detail)) for event in simultaneous]
     best = max(ranks)
     return [event for event, rank in zip(simultaneous, ranks, strict=True) if rank == best]
-
-
-def _rank(event: SamplerEvent) -> int:
-    # Django and Starlette run such a task for as long as the request lasts.
-    if not event.stack or any(name.endswith("listen_for_disconnect") for name, _, _ in event.stack):
-        return 0
-    name, file, _ = event.stack[0]
-    if event.detail or name in _COORDINATION_FUNCTIONS:
-        return 1
-    return 2 if file.endswith(_COORDINATION_FILES) else 3
 
 
 class WallAttribution:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import gc
 from _thread import get_native_id
-from collections import Counter, deque
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import Context
-from types import AsyncGeneratorType, CoroutineType, FrameType
+from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType
 from typing import Any
 
 from phlareweb.agent.delivery.profiles import Samples, Stack
@@ -19,6 +19,7 @@ from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.schemas import add_sample
 from phlareweb.agent.stacks import cut, frame_of, stack_of
 from phlareweb.agent.tasks import TaskNames
+from phlareweb.agent.waits import wait_rank
 
 #: One sample walks at most about this many tasks, and these represent the others.
 _MAX_TASKS = 50
@@ -76,16 +77,27 @@ class TaskSampler:
         self._requested.discard(get_native_id())
         with suppress(Exception):  # the loop would log it; other libraries register their own kinds of tasks
             tasks, step = self._subset(list(self._loops.asyncio.tasks.all_tasks()))
-            found = [(task, work_labels(_context_of(task))) for task in tasks]
-            # A call counts once: for its worker thread if it has one, or else in equal parts for its tasks.
-            per_call = Counter(labels.call for _, labels in found if labels.call)
-            for task, labels in found:
+            by_call: defaultdict[object, list[tuple[int, Stack, WorkLabels]]] = defaultdict(list)
+            for task in tasks:
+                labels = work_labels(_context_of(task))
                 stack = cut([frame_of(frame) for frame in _awaiting_frames(task.get_coro())][::-1])
                 if not labels.call and (labels.block.is_task_name or not labels.block.pairs):
                     labels = WorkLabels((("task", without_numbers(task.get_name())),), span=labels.span)
+                # A call counts once: for its worker thread if it has one, or else for the tasks that the others await.
                 if stack and not (labels.call and labels.call.workers):
-                    shares = per_call[labels.call] if labels.call else 1
-                    self._samples.append((stack, labels, elapsed_ns * step // shares, step))
+                    by_call[labels.call or task].append((wait_rank(stack, self._waits_for_tasks(task)), stack, labels))
+            for ranked in by_call.values():
+                best = max(rank for rank, _, _ in ranked)
+                chosen = [(stack, labels) for rank, stack, labels in ranked if rank == best]
+                self._samples.extend([(*one, elapsed_ns * step // len(chosen), step) for one in chosen])
+
+    def _waits_for_tasks(self, task: Any) -> bool:
+        """Return whether a task awaits another task, or the result of ``gather`` or ``shield``."""
+        future: Any = getattr(task, "_fut_waiter", None)
+        if type(future) is not self._loops.asyncio.Future:
+            return isinstance(future, self._loops.asyncio.Future)
+        callbacks = (one for one, _ in future._callbacks or () if type(one) is FunctionType)
+        return any(one.__qualname__.startswith("shield.") for one in callbacks)
 
     def _subset(self, tasks: list[Any]) -> tuple[list[Any], int]:
         step = len(tasks) // _MAX_TASKS + 1

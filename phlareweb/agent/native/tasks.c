@@ -20,8 +20,12 @@ struct hidden_thread task_thread;
 
 static int64_t period_ns;
 static PyTypeObject *task_type, *future_type;
+static PyObject *waiter_descriptor; /* Task._fut_waiter, which a subclass could override with Python code */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
-static struct { PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name; } names;
+static struct {
+    PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name, *_fut_waiter;
+    PyObject *__qualname__;
+} names;
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
 static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
@@ -39,12 +43,18 @@ static void visit_referents(PyObject *object, visitproc visit, void *argument) {
     if (traverse) traverse(object, visit, argument);
 }
 
-/* Returns a reference that is borrowed from `object`, or NULL. The attribute must be implemented in C. */
-static PyObject *attribute(PyObject *object, PyObject *name) {
-    PyObject *value = PyObject_GenericGetAttr(object, name);
+/* Releases the result of a getter, whose object keeps it alive. Returns NULL for None and for errors. */
+static PyObject *borrowed(PyObject *value) {
     if (value) Py_DECREF(value);
     else PyErr_Clear();
     return value == Py_None ? NULL : value;
+}
+
+/* Returns a borrowed reference or NULL. The attribute must be implemented in C. */
+static PyObject *attribute(PyObject *object, PyObject *name) { return borrowed(PyObject_GenericGetAttr(object, name)); }
+
+static bool has_type_name(PyObject *object, const char *name) {
+    return strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), name) == 0;
 }
 
 /* Returns the attribute with the object that a generator or coroutine waits for; NULL for other types. */
@@ -61,8 +71,7 @@ static int find_generator(PyObject *object, void *found) {
     };
     if (awaited_attribute(object)) *(PyObject **)found = object;
     for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
-        if (strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), wrappers[index]) == 0)
-            visit_referents(object, find_generator, found);
+        if (has_type_name(object, wrappers[index])) visit_referents(object, find_generator, found);
     return *(PyObject **)found != NULL;
 }
 
@@ -79,7 +88,7 @@ static int find_awaiting_frames(PyObject *coroutine) {
     return depth;
 }
 
-struct task_fields { PyObject *context, *coroutine, *name, *dict; bool is_in_running_loop, waits_for_tasks; };
+struct task_fields { PyObject *context, *coroutine, *name, *dict; bool is_in_running_loop; };
 
 /* The fields are recognized by their types, because their offsets differ between versions. */
 static int find_task_field(PyObject *value, void *argument) {
@@ -90,9 +99,28 @@ static int find_task_field(PyObject *value, void *argument) {
     else if (type == &PyUnicode_Type) fields->name = fields->name ? fields->name : value;
     else if (type == &PyDict_Type) fields->dict = value;
     else if (is_running_loop(value)) fields->is_in_running_loop = true;
-    /* A subclass of Future is a task or the result of `gather`. */
-    else if (type != future_type && PyType_IsSubtype(type, future_type)) fields->waits_for_tasks = true;
     return 0;
+}
+
+static int find_shield_callback(PyObject *value, void *is_found) {
+    if (PyType_HasFeature(Py_TYPE(value), Py_TPFLAGS_HEAPTYPE) || !has_type_name(value, "function")) return 0;
+    PyObject *name = attribute(value, names.__qualname__);
+    return *(bool *)is_found = PyUnicode_CompareWithASCIIString(name, "shield.<locals>._outer_done_callback") == 0;
+}
+
+/* Returns the future that a task awaits, or NULL. Its type is no sign: since 3.14, a task refers to its awaiter too. */
+static PyObject *awaited_future(PyObject *task, PyObject *dict) {
+    if (!PyObject_TypeCheck(task, task_type)) return dict ? PyDict_GetItem(dict, names._fut_waiter) : NULL;
+    descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(waiter_descriptor), Py_tp_descr_get);
+    return borrowed(get(waiter_descriptor, task, NULL));
+}
+
+/* Returns whether a future is a task, or the result of `gather` or `shield`. */
+static bool represents_tasks(PyObject *future) {
+    if (!future || !PyObject_TypeCheck(future, future_type)) return false;
+    bool is_found = Py_TYPE(future) != future_type;
+    if (!is_found) visit_referents(future, find_shield_callback, &is_found);
+    return is_found;
 }
 
 /* All tasks of a call are chosen together, because they share its wall time. */
@@ -135,11 +163,12 @@ static void sample_task(PyObject *task) {
     if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
     if (attribute(fields.coroutine, names.cr_suspended) != Py_True) return;
     int depth = find_awaiting_frames(fields.coroutine);
+    bool waits_for_tasks = represents_tasks(awaited_future(task, fields.dict));
     log_lock();
     begin_stack(READ_DIRECTLY);
     while (depth--) add_frame(chain[depth]);
     add_site(waiting_site(fields.context));
-    log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, fields.waits_for_tasks);
+    log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
     log_unlock();
 }
 
@@ -249,8 +278,9 @@ static void *sample_until_stopped(void *unused) {
 bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
     if (!(INTERN(cr_suspended) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) && INTERN(gr_frame) &&
-          INTERN(gr_context) && INTERN(name)))
+          INTERN(gr_context) && INTERN(name) && INTERN(_fut_waiter) && INTERN(__qualname__)))
         return false;
+    if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttr(type, names._fut_waiter))) return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
     future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;

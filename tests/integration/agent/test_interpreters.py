@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.agent.programs import awaited_tasks
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.cluster.cluster import ROOT, wait_for
 
@@ -70,6 +71,17 @@ def test_cpu_time_has_the_right_function_and_label(
     print(f"{python} {kind}: {right / sum(used.values()):.0%}")
     assert right >= 0.8 * sum(used.values())
     assert receiver.total("wall", "serve_async" if kind == "asyncio" else "wait", step="parse") > 0
+
+
+@pytest.mark.parametrize("python", ["default", "3.12", "3.14", *FALLBACKS])
+def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
+    receiver: ProfileReceiver, profile: Profile, python: str
+) -> None:
+    profile(python, "awaited_tasks.py")
+    wait_for(lambda: receiver.total("calls") == len(awaited_tasks.CALLS), 30, "the calls arrive")
+
+    for name, (_, work) in awaited_tasks.CALLS.items():
+        assert receiver.total("wall", work.__name__, task=name) > 0.8 * receiver.total("wall", task=name), name
 
 
 @pytest.mark.parametrize(
