@@ -49,6 +49,20 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         #: Node and character counts for each anchor whose node is complete.
         self._sizes: dict[str, tuple[int, int]] = {}
 
+    def get_single_node(self) -> yaml.Node | None:
+        """Return the root of the only document."""
+        try:
+            return super().get_single_node()
+        except yaml.MarkedYAMLError as error:
+            # libyaml scans ahead, and may reach its own limit before the composer sees the first level.
+            if error.problem_mark is not None and error.problem == "exceeded maximum nesting depth":
+                raise YamlLimitError(f"line {error.problem_mark.line + 1}: {self._too_deep}") from error
+            raise
+
+    @property
+    def _too_deep(self) -> str:
+        return f"values are nested too deeply, at most {self.max_depth} levels are allowed"
+
     def compose_node(self, parent: yaml.Node | None, index: object) -> yaml.Node:
         """Return the next node. The node and all its descendants count towards the limits."""
         event = self.peek_event()
@@ -61,7 +75,7 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         if event.tag and not self.allows_tags:
             raise _exceeded(event, "YAML tags are not supported; write plain values")
         if self._depth > self.max_depth:
-            raise _exceeded(event, f"values are nested too deeply, at most {self.max_depth} levels are allowed")
+            raise _exceeded(event, self._too_deep)
         # YAML allows an anchor to be defined again, but PyYAML does not.
         if self._sizes.pop(event.anchor, None):
             del self.anchors[event.anchor]

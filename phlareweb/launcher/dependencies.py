@@ -35,6 +35,7 @@ _TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"
 #: own packages take precedence.
 _LINK = "phlareweb-origin.pth"
 _PIN = re.compile(r"(?P<name>[\w.-]+)(?:\[[\w,-]+\])?==(?P<version>[^\s;]+)")
+_PYTHON_MARKER = re.compile(r'; python_version (?P<operator><|>=) "(?P<version>[0-9.]+)"$')
 _PROGRESS_STEP = 10  #: packages between two progress lines
 
 
@@ -72,11 +73,13 @@ def client_needs(requirements: Path) -> Needs:
     return Needs("client", pins, CLIENT_MINIMUMS)
 
 
-def read_pins(requirements: str) -> Iterator[Pin]:
-    """Yield the pins of a requirements file."""
-    for line in requirements.splitlines():
-        if found := _PIN.match(line):
-            yield Pin(_normalized(found["name"]), found["version"], line.strip())
+def read_pins(requirements: str, python: tuple[int, int] = sys.version_info[:2]) -> Iterator[Pin]:
+    """Yield the pins of a requirements file for one version of Python. Other markers are left to pip."""
+    for line in map(str.rstrip, requirements.splitlines()):
+        marker = _PYTHON_MARKER.search(line)
+        applies = marker is None or (python < _numbers(marker["version"])) == (marker["operator"] == "<")
+        if applies and (found := _PIN.match(line)):
+            yield Pin(_normalized(found["name"]), found["version"], found[0] if marker else line)
 
 
 def installed_versions(folders: Iterable[str]) -> dict[str, str]:

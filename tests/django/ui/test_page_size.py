@@ -43,12 +43,12 @@ def sent_on_demand() -> dict[str, bytes]:
 
 
 def test_the_initial_scripts_are_within_their_size_budget() -> None:
-    sizes = {name: len(gzip.compress(content)) for name, content in sent().items()}
+    sizes = {name: len(gzip.compress(content, 9)) for name, content in sent().items()}
     assert sum(sizes.values()) <= MOST_BYTES, sizes
 
 
 def test_each_view_that_is_loaded_on_demand_is_small() -> None:
-    sizes = {name: len(gzip.compress(content)) for name, content in sent_on_demand().items()}
+    sizes = {name: len(gzip.compress(content, 9)) for name, content in sent_on_demand().items()}
     assert {name: size for name, size in sizes.items() if size > MOST_BYTES_ON_DEMAND[name]} == {}
 
 

@@ -7,6 +7,7 @@ different settings, so the fork server is forked before ``up`` reads its setting
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import json
 import os
@@ -32,11 +33,13 @@ from phlareweb.up.launch import die_with_parent
 
 #: Maximum size of a request, which is mostly the environment.
 _MAX_BYTES = 128 * 1024
+#: The same on x86-64 and AArch64. conda's Pythons have no ``os.pidfd_open``.
+_SYS_PIDFD_OPEN = 434
 
 
 def main(listener: socket.socket, run: int) -> None:
     """Serve each connection in its own process until process ``run`` exits."""
-    ended = os.pidfd_open(run)
+    ended = ctypes.CDLL(None).syscall(_SYS_PIDFD_OPEN, run, 0)
     fork_server.load()
     if not kernel_cache.missing(kernel_cache.core_kernel_modules()):
         warm_up_core_once()

@@ -54,6 +54,12 @@ def test_pins_are_read_with_extras_markers_and_any_spelling() -> None:
     ]
 
 
+@pytest.mark.parametrize(("python", "line"), [((3, 14), "numpy==1"), ((3, 15), "numpy==2"), ((3, 16), "numpy==2")])
+def test_only_the_pin_for_the_running_python_is_needed(python: tuple[int, int], line: str) -> None:
+    pins = read_pins('numpy==1; python_version < "3.15"\nnumpy==2; python_version >= "3.15"\n', python)
+    assert [(pin.line, pin.is_for_all) for pin in pins] == [(line, True)]
+
+
 def test_installed_packages_are_found_by_the_names_of_their_metadata() -> None:
     from importlib.metadata import distributions
 
