@@ -136,7 +136,7 @@ fuzz: $(VENV)/dev.stamp  ## Feed damaged and random input for longer than the te
 
 # The builds of Python that tests/integration/agent/test_interpreters.py profiles. CONDA may also be conda or mamba.
 CONDA ?= micromamba
-pythons: $(foreach version,3.10 3.12 3.14 3.14t,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
+pythons: $(foreach version,3.10 3.12 3.14 3.14t 3.15,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
 
 $(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
 	$(CONDA) create --quiet --yes --override-channels --channel conda-forge --prefix "$(CURDIR)/$(VENV)/pythons/$*" \

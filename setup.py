@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 
 from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
 
 #: The files and folders that the server needs at run time, relative to the checkout.
@@ -43,6 +44,13 @@ class BuildWithServer(build_py):
     def get_source_files(self) -> list[str]:
         """Return the files to include in an sdist."""
         return [*super().get_source_files(), *map(str, server_files())]
+
+
+class StableAbiBuild(build_ext):
+    """Gives the extension a name that all supported Pythons import. Python 3.15 would add the platform to it."""
+
+    def get_ext_filename(self, fullname: str) -> str:
+        return f"{Path(*fullname.split('.'))}.abi3.so"
 
 
 def requirements() -> list[str]:
@@ -80,7 +88,7 @@ def work_folders() -> dict[str, dict[str, str]]:
 
 
 setup(
-    cmdclass={"build_py": BuildWithServer},
+    cmdclass={"build_ext": StableAbiBuild, "build_py": BuildWithServer},
     ext_modules=extensions(),
     options={"bdist_wheel": {"py_limited_api": "cp311"} if HAS_STABLE_ABI else {}, **work_folders()},
     extras_require={

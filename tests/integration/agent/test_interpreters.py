@@ -32,15 +32,18 @@ def interpreter(name: str) -> str:
     return str(path)
 
 
-@pytest.fixture(scope="module")
-def without_compiler(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder into which pip has installed the project without a C compiler."""
-    folder = tmp_path_factory.mktemp("no-compiler")
+def installed(folder: Path, python: str, **variables: str) -> Path:
+    """Return a folder into which the pip of ``python`` has installed the project."""
     generated = shutil.ignore_patterns(".*", "*.so", "*.egg-info", "__pycache__", "build", "data", "docs", "tests")
     source = shutil.copytree(ROOT, folder / "source", ignore=generated)
-    command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", folder / "site", source]
-    subprocess.run(command, env=environment(CC="/nonexistent", PYTHONPATH=""), check=True)
+    command = [python, "-m", "pip", "install", "--quiet", "--no-compile", "--target", folder / "site", source]
+    subprocess.run(command, env=environment(PYTHONPATH="", **variables), check=True)
     return folder / "site"
+
+
+@pytest.fixture(scope="module")
+def without_compiler(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return installed(tmp_path_factory.mktemp("no-compiler"), sys.executable, CC="/nonexistent")
 
 
 @pytest.fixture
@@ -60,7 +63,7 @@ def profile(receiver: ProfileReceiver, request: pytest.FixtureRequest) -> Profil
 
 
 @pytest.mark.parametrize("kind", ["threads", "asyncio"])
-@pytest.mark.parametrize("python", ["default", "3.12", "3.14", *FALLBACKS])
+@pytest.mark.parametrize("python", ["default", "3.12", "3.14", "3.15", *FALLBACKS])
 def test_cpu_time_has_the_right_function_and_label(
     receiver: ProfileReceiver, profile: Profile, python: str, kind: str
 ) -> None:
@@ -73,7 +76,7 @@ def test_cpu_time_has_the_right_function_and_label(
     assert receiver.total("wall", "serve_async" if kind == "asyncio" else "wait", step="parse") > 0
 
 
-@pytest.mark.parametrize("python", ["default", "3.12", "3.14", *FALLBACKS])
+@pytest.mark.parametrize("python", ["default", "3.12", "3.14", "3.15", *FALLBACKS])
 def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -128,3 +131,23 @@ def test_an_unsupported_child_is_reported_once_and_not_in_its_own_output(receive
 
     [line] = done.stderr.splitlines()
     assert ("Python 3.10" in line, done.returncode) == (True, 0)
+
+
+def test_an_extension_that_the_newest_python_built_profiles_an_older_one(
+    receiver: ProfileReceiver, tmp_path: Path
+) -> None:
+    site = installed(tmp_path, interpreter("3.15"))
+    program = [interpreter("default"), "three_workers.py", "asyncio"]
+
+    done = run([str(site / "bin" / "phlare"), "run", "--url", receiver.url, "--", *program], PYTHONPATH=str(site))
+
+    assert (done.returncode, "compiled part" in done.stderr) == (0, False), done.stderr
+    wait_for(lambda: receiver.cpu_seconds("parse", step="parse") > 0, 30, "the CPU time arrives")
+
+
+def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
+    options = ["--quiet", "--dry-run", "--only-binary=:all:", "--requirement", ROOT / "requirements.txt"]
+
+    done = subprocess.run([interpreter("3.15"), "-m", "pip", "install", *options], capture_output=True, text=True)
+
+    assert done.returncode == 0, done.stderr
