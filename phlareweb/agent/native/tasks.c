@@ -23,8 +23,7 @@ static PyTypeObject *task_type, *future_type;
 static PyObject *waiter_descriptor; /* Task._fut_waiter, which a subclass could override with Python code */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
 static struct {
-    PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name, *_fut_waiter;
-    PyObject *__qualname__;
+    PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name, *__qualname__;
 } names;
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
 static int task_list_offset;
@@ -88,7 +87,7 @@ static int find_awaiting_frames(PyObject *coroutine) {
     return depth;
 }
 
-struct task_fields { PyObject *context, *coroutine, *name, *dict; bool is_in_running_loop; };
+struct task_fields { PyObject *context, *coroutine, *name, *dict, *future; bool is_in_running_loop; };
 
 /* The fields are recognized by their types, because their offsets differ between versions. */
 static int find_task_field(PyObject *value, void *argument) {
@@ -99,6 +98,7 @@ static int find_task_field(PyObject *value, void *argument) {
     else if (type == &PyUnicode_Type) fields->name = fields->name ? fields->name : value;
     else if (type == &PyDict_Type) fields->dict = value;
     else if (is_running_loop(value)) fields->is_in_running_loop = true;
+    else if (PyType_IsSubtype(type, future_type)) fields->future = value;
     return 0;
 }
 
@@ -108,9 +108,9 @@ static int find_shield_callback(PyObject *value, void *is_found) {
     return *(bool *)is_found = PyUnicode_CompareWithASCIIString(name, "shield.<locals>._outer_done_callback") == 0;
 }
 
-/* Returns the future that a task awaits, or NULL. Its type is no sign: since 3.14, a task refers to its awaiter too. */
-static PyObject *awaited_future(PyObject *task, PyObject *dict) {
-    if (!PyObject_TypeCheck(task, task_type)) return dict ? PyDict_GetItem(dict, names._fut_waiter) : NULL;
+/* Returns the future that a task awaits, or NULL. Since 3.14, the `future` of a C task may be its awaiter instead. */
+static PyObject *awaited_future(PyObject *task, const struct task_fields *fields) {
+    if (!PyObject_TypeCheck(task, task_type)) return fields->future;
     descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(waiter_descriptor), Py_tp_descr_get);
     return borrowed(get(waiter_descriptor, task, NULL));
 }
@@ -163,7 +163,7 @@ static void sample_task(PyObject *task) {
     if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
     if (attribute(fields.coroutine, names.cr_suspended) != Py_True) return;
     int depth = find_awaiting_frames(fields.coroutine);
-    bool waits_for_tasks = represents_tasks(awaited_future(task, fields.dict));
+    bool waits_for_tasks = represents_tasks(awaited_future(task, &fields));
     log_lock();
     begin_stack(READ_DIRECTLY);
     while (depth--) add_frame(chain[depth]);
@@ -278,9 +278,9 @@ static void *sample_until_stopped(void *unused) {
 bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
     if (!(INTERN(cr_suspended) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) && INTERN(gr_frame) &&
-          INTERN(gr_context) && INTERN(name) && INTERN(_fut_waiter) && INTERN(__qualname__)))
+          INTERN(gr_context) && INTERN(name) && INTERN(__qualname__)))
         return false;
-    if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttr(type, names._fut_waiter))) return false;
+    if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttrString(type, "_fut_waiter"))) return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
     future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;

@@ -27,6 +27,10 @@ async def in_group(coroutine):
         group.create_task(coroutine)
 
 
+async def gathered(coroutine):
+    await asyncio.gather(coroutine)
+
+
 #: By the name of the call: how it waits, and for what.
 CALLS = {
     "task": (asyncio.create_task, fetch),
@@ -34,6 +38,7 @@ CALLS = {
     "group": (in_group, fetch_event),
     "shield": (asyncio.shield, fetch_future),
     "wait": (lambda one: asyncio.wait([asyncio.create_task(one)]), fetch),
+    "python task": (lambda one: asyncio.gather(asyncio.tasks._PyTask(gathered(one))), fetch),
     "completed": (lambda one: next(asyncio.as_completed([one])), fetch),
 }
 
