@@ -128,9 +128,13 @@ def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
     can take more CPU time and still end sooner. More work cannot have that effect.
     """
     before, after = (one.mean(Measure.DURATION) for one in sides)
-    expected = before + sides[1].mean(Measure.CPU) - sides[0].mean(Measure.CPU)
+    cpu_before, cpu_after = (one.mean(Measure.CPU) for one in sides)
+    cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
+    expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0
-    waiting = float(np.median(np.log(after[is_known] / expected[is_known]))) if is_known.any() else 0.0
+    if is_known.sum() < _LEAST_STEADY:  # a release may trade the waiting of one or two handlers for CPU time
+        return np.zeros_like(changes, np.bool_)
+    waiting = float(np.median(np.log(after[is_known] / expected[is_known])))
     is_opposite = -np.sign(changes) * waiting >= math.log1p(LEAST_DURATION_CHANGE)
     found: Mask = is_opposite & (np.abs(changes) < math.log(_MOST_IDLE_FACTOR))
     return found

@@ -99,6 +99,16 @@ def test_a_moderate_common_rise_is_only_mentioned_if_the_host_became_idle(
     assert "a slower machine can cause that too" in caveat(found)
 
 
+def test_parallel_work_is_not_mistaken_for_less_waiting() -> None:
+    before, after = ([replace(one, wait_ms=-0.45 * one.cpu_ms) for one in slowed(factor)] for factor in (1, 1.55))
+    assert compared(released(after, before))[0].verdict == "slower"
+
+
+def test_the_only_route_is_reported_if_it_trades_waiting_for_cpu_time() -> None:
+    found, _ = compared(released([replace(CART, cpu_ms=31)], [replace(CART, wait_ms=30)]))
+    assert [one.signs[Measure.CPU] for one in found.handlers or ()] == [1]
+
+
 @pytest.mark.parametrize(("factor", "pods", "verdict"), [(0.88, 1, "equal"), (0.88, 3, "faster"), (0.83, 1, "faster")])
 def test_a_small_improvement_needs_more_than_one_instance(factor: float, pods: int, verdict: str) -> None:
     traffic = Traffic()
