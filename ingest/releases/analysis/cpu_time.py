@@ -2,8 +2,8 @@
 
 The CPU time of the same code depends on the machine and its load. This noise affects all handlers of a process, so
 each handler is tested against the other handlers in the same time steps and instances. If most handlers change
-together, no handlers remain as a reference. The change is then reported only if it is large, and if the durations do
-not contradict it.
+together, no handlers remain as a reference. The change is then reported only if it is large, and a decrease only if
+the durations do not contradict it.
 """
 
 from __future__ import annotations
@@ -122,20 +122,20 @@ def _is_beyond_machine(signs: I64, changes: F64, cpu_ns: F64) -> Mask:
 
 
 def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
-    """Return, for each change in CPU time, whether the waiting of most handlers changed in the opposite direction.
+    """Return, for each change in CPU time, whether it is a decrease although most handlers wait longer.
 
-    A core that idles between requests may lose its caches and its frequency. So when the load of a host falls, calls
-    can take more CPU time and still end sooner. More work cannot have that effect.
+    A core that idles between requests may lose its caches and its frequency. So when the load of a host rises, calls
+    can take less CPU time and still end later. An increase is never dismissed: a release may replace waiting by work.
     """
     before, after = (one.mean(Measure.DURATION) for one in sides)
     cpu_before, cpu_after = (one.mean(Measure.CPU) for one in sides)
     cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
     expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0
-    if is_known.sum() < _LEAST_STEADY:  # a release may trade the waiting of one or two handlers for CPU time
+    if is_known.sum() < _LEAST_STEADY:  # a release may trade the CPU time of one or two handlers for waiting
         return np.zeros_like(changes, np.bool_)
     waiting = float(np.median(np.log(after[is_known] / expected[is_known])))
-    is_opposite = -np.sign(changes) * waiting >= math.log1p(LEAST_DURATION_CHANGE)
+    is_opposite = (changes < 0) & (waiting >= math.log1p(LEAST_DURATION_CHANGE))
     found: Mask = is_opposite & (np.abs(changes) < math.log(_MOST_IDLE_FACTOR))
     return found
 

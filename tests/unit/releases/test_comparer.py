@@ -90,23 +90,21 @@ def test_a_slower_release_is_not_faster_because_a_busy_host_needs_less_cpu_time(
     assert "% less CPU time per call; a faster machine can cause that too, and can hide" in caveat(found)
 
 
-@pytest.mark.parametrize(("factor", "wait_ms", "verdict"), [(1.4, 0, "equal"), (1.4, 30, "slower"), (1.8, 0, "slower")])
-def test_a_moderate_common_rise_is_only_mentioned_if_the_host_became_idle(
-    factor: float, wait_ms: float, verdict: str
-) -> None:
+@pytest.mark.parametrize(("factor", "wait_ms"), [(1.4, 0), (1.4, 30), (1.8, 0)])
+def test_a_large_common_rise_is_slower_even_if_calls_wait_less(factor: float, wait_ms: float) -> None:
     found, _ = compared(released(scaled([factor] * 3, wait_ms), scaled([1] * 3, wait_ms=30)))
-    assert found.verdict == verdict
+    assert found.verdict == "slower"
     assert "a slower machine can cause that too" in caveat(found)
 
 
-def test_parallel_work_is_not_mistaken_for_less_waiting() -> None:
-    before, after = ([replace(one, wait_ms=-0.45 * one.cpu_ms) for one in slowed(factor)] for factor in (1, 1.55))
-    assert compared(released(after, before))[0].verdict == "slower"
+def test_parallel_work_is_not_mistaken_for_more_waiting() -> None:
+    before, after = ([replace(one, wait_ms=-0.45 * one.cpu_ms) for one in slowed(factor)] for factor in (1.55, 1))
+    assert compared(released(after, before))[0].verdict == "faster"
 
 
-def test_the_only_route_is_reported_if_it_trades_waiting_for_cpu_time() -> None:
-    found, _ = compared(released([replace(CART, cpu_ms=31)], [replace(CART, wait_ms=30)]))
-    assert [one.signs[Measure.CPU] for one in found.handlers or ()] == [1]
+def test_the_only_route_is_reported_if_it_trades_cpu_time_for_waiting() -> None:
+    found, _ = compared(released([replace(CART, wait_ms=30)], [replace(CART, cpu_ms=31)]))
+    assert [one.signs[Measure.CPU] for one in found.handlers or ()] == [-1]
 
 
 @pytest.mark.parametrize(("factor", "pods", "verdict"), [(0.88, 1, "equal"), (0.88, 3, "faster"), (0.83, 1, "faster")])
