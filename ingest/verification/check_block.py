@@ -14,6 +14,7 @@ from ingest.storage.block.errors import BlockDamagedError, reading
 from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
+from ingest.storage.parts.node_sums import NodeSums
 
 
 def check_block(block: Block) -> None:
@@ -47,9 +48,9 @@ def _check_totals(block: Block, totals: I64) -> None:
     """
     kinds = block.series.kinds()
     for first, end in pairwise(kinds.tolist()):
-        node_self = np.zeros(block.node_count, np.int64)
+        sums = NodeSums(block.node_count)
         rows = np.arange(*block.series.first_rows()[[first, end]])
-        if len(rows) and not len(block.known_sums(rows, node_self)) and node_self.sum() != totals[first:end].sum():
+        if len(rows) and not len(block.known_sums(rows, sums)) and sums.take()[1].sum() != totals[first:end].sum():
             raise BlockDamagedError(block.part_id, schema.STACKS, "the stack totals do not match profiles.parquet")
 
 

@@ -8,6 +8,7 @@ also its name index. Merging such profiles preserves this form.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
@@ -26,6 +27,7 @@ from ingest.profiles.stacks.projection_kernels import (
     new_nodes,
     node_totals,
     number_by_first_use,
+    paths_to,
     project_nodes,
     used_depth_first,
     used_in_order,
@@ -60,7 +62,7 @@ def project_nodes_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool
     wanted = np.zeros(len(symbols.location_mapping), np.bool_)
     wanted[symbols.node_location[1:][totals[1:] != 0]] = True
     symbols = with_named_frames(symbols, wanted, keep_places)
-    numbers, name_strings = distinct_names(symbols.string_offsets, symbols.string_bytes, symbols.function_name)
+    numbers, name_strings = _number_names(symbols, np.flatnonzero(wanted).astype(np.uint32))
     parents, names, sums, node_map = project_nodes(
         symbols.node_parent, symbols.node_location, values, totals,
         symbols.location_line_offsets, symbols.line_function, numbers,
@@ -72,6 +74,15 @@ def project_nodes_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool
         names = name_map[names]
         names[0] = 0
     return StackProfile(_symbols_by_name(symbols, name_strings[order[:count]], parents, names), sums), node_map
+
+
+def _number_names(symbols: Symbols, locations: U32) -> tuple[U32, U32]:
+    """Like ``distinct_names``, for the functions of these locations only. The other functions get number 0."""
+    of_lines = gather_lines(symbols.location_line_offsets, symbols.line_function, symbols.line_number, locations)[1]
+    functions, _ = _first_uses([of_lines], len(symbols.function_name), 0)
+    numbers, names = np.zeros(len(symbols.function_name), np.uint32), symbols.function_name[functions]
+    numbers[functions], name_strings = distinct_names(symbols.string_offsets, symbols.string_bytes, names)
+    return numbers, name_strings
 
 
 def is_by_name(symbols: Symbols) -> bool:
@@ -98,6 +109,16 @@ def by_name(profile: StackProfile, *, keep_places: bool = False) -> StackProfile
     if is_by_name(profile.symbols):
         return StackProfile(writable(profile.symbols), _writable_values(profile.node_self))
     return project_by_name(profile.symbols, profile.node_self, keep_places=keep_places)
+
+
+def subtree(symbols: Symbols, nodes: I64) -> tuple[Symbols, U32]:
+    """Reduce the tree to ``nodes`` and their ancestors, and return the new numbers of ``nodes`` too.
+
+    Unlike :func:`subset`, this leaves the other tables unchanged, so it is cheap for a few nodes of a large tree.
+    """
+    symbols = writable(symbols)
+    parents, locations, numbers = paths_to(symbols.node_parent, symbols.node_location, nodes)
+    return replace(symbols, node_parent=parents, node_location=locations), numbers
 
 
 def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool = False) -> tuple[Symbols, U32]:

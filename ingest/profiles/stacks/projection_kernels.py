@@ -126,6 +126,35 @@ def keep_ancestors(parents: U32, used: Any) -> None:
 
 
 @kernel
+def paths_to(parents: U32, locations: U32, nodes: I64) -> tuple[U32, U32, U32]:
+    """Return the parents and locations of the tree of ``nodes`` and their ancestors, and the new number of each node.
+
+    Nodes stay in order. Apart from a mask of one byte per node, only the memory of the selected nodes is touched.
+    """
+    used = np.zeros(len(parents), np.bool_)
+    used[0] = True
+    count = 1
+    for node in nodes:
+        while not used[node]:
+            used[node] = True
+            count += 1
+            node = parents[node]
+    numbers = np.empty(len(parents), np.uint32)
+    new_parents, new_locations = np.empty(count, np.uint32), np.empty(count, np.uint32)
+    old = 0
+    for new in range(count):
+        while not used[old]:
+            old += 1
+        numbers[old] = new
+        new_parents[new], new_locations[new] = numbers[parents[old]], locations[old]
+        old += 1
+    found = np.empty(len(nodes), np.uint32)
+    for at in range(len(nodes)):
+        found[at] = numbers[nodes[at]]
+    return new_parents, new_locations, found
+
+
+@kernel
 def used_in_order(used: Any) -> U32:
     """Return the marked nodes in ascending order."""
     order = np.empty(len(used), np.uint32)
@@ -253,6 +282,7 @@ def warm_up() -> None:
     numbers, _ = distinct_names(offsets, data, u32)
     project_nodes(parents, u32, np.ones(2, np.int64), totals, offsets, u32, numbers)
     keep_ancestors(parents, used)
+    paths_to(parents, u32, i64)
     used_depth_first(parents, used)
     new_nodes(parents, used_in_order(used))
     number_by_first_use(u32, np.full(2, NONE, np.uint32), u32.copy(), 0)

@@ -13,7 +13,15 @@ import numpy as np
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
-from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile, empty_symbols, no_traces
+from ingest.profiles.stacks.columns import (
+    I64,
+    U32,
+    StackProfile,
+    Symbols,
+    empty_stack_profile,
+    empty_symbols,
+    no_traces,
+)
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError
@@ -31,6 +39,7 @@ from ingest.storage.block.symbol_tables import column, decoded_bytes_of_files
 from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.node_sums import NodeSums
 from ingest.storage.parts.part import Rows, SeriesDigest, SeriesMatch, empty_rows
 from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
@@ -244,8 +253,8 @@ class Block:
         """Sum the values of each span. See :meth:`ingest.storage.parts.part.Part.span_totals`."""
         return totals_of_spans(self, row_index, choice)
 
-    def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Add precomputed sums to ``node_self``, and return the rows that those sums do not cover.
+    def known_sums(self, row_index: I64, sums: NodeSums) -> I64:
+        """Add precomputed sums to ``sums``, and return the rows that they do not cover.
 
         Each precomputed sum covers one service and profile type, and is used only if the query needs every row of that
         service and type. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
@@ -262,7 +271,7 @@ class Block:
         stacks = self._row_bounds().stacks_of(int(row_index[0]), int(row_index[-1]))
         file = self._files.open(schema.STACKS)
         with self._files.reading(schema.STACKS):
-            known = np.searchsorted(kinds, add_totals(file, kinds[whole], stacks, node_self))
+            known = np.searchsorted(kinds, add_totals(file, kinds[whole], stacks, sums))
         left = np.ones(len(row_index), np.bool_)
         for first, end in zip(places[known].tolist(), places[known + 1].tolist(), strict=True):
             left[first:end] = False
@@ -331,19 +340,12 @@ class Block:
         """Number of stacks in the block, plus one for the root."""
         return self.meta.file(schema.STACKS).rows + 1
 
-    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a non-zero value in ``node_self``.
-
-        The second result is ``node_self``, reindexed by the node numbers of the returned symbols.
-        """
-        if bounds is None:  # this scans the stacks of all services
-            used = np.flatnonzero(node_self[1:] != 0) + 1  # several times faster on booleans
-            bounds = int(used.min(initial=len(node_self))), int(used.max(initial=0))
-        first, last = bounds
+    def symbols_for(self, nodes: I64) -> tuple[Symbols, U32]:
+        """See :meth:`ingest.storage.parts.sample_sums.SampleSource.symbols_for`."""
+        first, last = int(nodes.min(initial=self.node_count, where=nodes > 0)), int(nodes.max(initial=0))
         if last < first:
-            return empty_symbols(), node_self[:1]
-        found = self._symbols_for(first, last, lambda files: files.of(first, last))
-        return found.symbols, found.pick(node_self)
+            return empty_symbols(), np.zeros(len(nodes), np.uint32)
+        return self._symbols_for(first, last, lambda files: files.of(first, last)).subtree(nodes)
 
     def _symbols_for(
         self, first_stack: int, last_stack: int, read: Callable[[SymbolFiles], PartialSymbols]
@@ -355,6 +357,8 @@ class Block:
             files = SymbolFiles(self.part_id, {path: self._files.open(path) for path in _SYMBOL_FILES})
             with self._files.reading(schema.STACKS):
                 found = read(files)
+                if not found.holds(first_stack, last_stack):
+                    raise ValueError("a row group has fewer rows than the footer says")
             self._symbols = (*self._symbols, found)
             return found
 

@@ -15,7 +15,7 @@ import pyarrow as pa
 from ingest.profiles.stacks.columns import I64, U32
 from ingest.storage.block import schema
 from ingest.storage.block.symbol_tables import owned
-from ingest.storage.parts.sample_kernels import add_rows
+from ingest.storage.parts.node_sums import NodeSums
 
 #: Totals are stored only if each total replaces at least this many samples on average. The totals then add only a few
 #: percent to the size of a block.
@@ -40,10 +40,9 @@ class TotalsWriter:
         ``kinds`` has the index of the first series of each (service, profile type) pair, in ascending order.
         """
         self._kinds = kinds
-        self._sums = np.zeros(node_count, np.int64)
+        self._sums = NodeSums(node_count)
         self._kind = 0
         self._samples = 0
-        self._touched = node_count, 0  # node range with non-zero sums; a service's nodes are contiguous
         self._found: list[Totals] = []
 
     def add(self, series: I64, offsets: I64, node: U32, value: I64) -> None:
@@ -54,12 +53,8 @@ class TotalsWriter:
             if kind[start] != self._kind:
                 self._finish()
                 self._kind = int(kind[start])
-            first, last = offsets[[start, end]].tolist()
-            if first < last:
-                add_rows(node, value, offsets[start:end], np.diff(offsets[start : end + 1]), self._sums)
-                here = node[first:last]
-                self._touched = min(self._touched[0], int(here.min())), max(self._touched[1], int(here.max()) + 1)
-                self._samples += last - first
+            self._sums.add_rows(node, value, offsets[start:end], np.diff(offsets[start : end + 1]))
+            self._samples += int(offsets[end] - offsets[start])
 
     def column(self) -> Any | None:
         """Return the totals column for ``stacks.parquet``, or None if no totals are worth storing."""
@@ -83,16 +78,14 @@ class TotalsWriter:
 
         The totals are skipped if the root node has a value, because ``stacks.parquet`` has no row for the root.
         """
-        first, end = self._touched
-        stack = first + np.flatnonzero(self._sums[first:end])
+        stack, value = self._sums.take()
         if len(stack) and stack[0] and self._samples >= LEAST_SAMPLES * len(stack):
-            self._found.append(Totals(np.full(len(stack), self._kind), stack, self._sums[stack]))
-        self._sums[stack] = 0
-        self._samples, self._touched = 0, (len(self._sums), 0)
+            self._found.append(Totals(np.full(len(stack), self._kind), stack, value))
+        self._samples = 0
 
 
-def add_totals(file: Any, kinds: I64, stacks: range, node_self: I64) -> I64:
-    """Add the precomputed stack totals of ``kinds`` to ``node_self``, and return the kinds for which totals are stored.
+def add_totals(file: Any, kinds: I64, stacks: range, sums: NodeSums) -> I64:
+    """Add the precomputed stack totals of ``kinds`` to ``sums``, and return the kinds for which totals are stored.
 
     A *kind* is a combination of service and profile type, and is identified by the index of its first series. ``file``
     is the block's ``stacks.parquet``, opened for reading. ``stacks`` includes all stacks of these kinds.
@@ -104,17 +97,17 @@ def add_totals(file: Any, kinds: I64, stacks: range, node_self: I64) -> I64:
     first_stack = 1
     for number in range(file.num_row_groups):
         group = file.metadata.row_group(number)
-        bounds = group.column(paths.index(schema.TOTALS_SERIES)).statistics
         is_near = first_stack < stacks.stop and stacks.start < first_stack + group.num_rows
-        if is_near and bounds.has_min_max and np.any((kinds >= bounds.min) & (kinds <= bounds.max)):
+        bounds = is_near and group.column(paths.index(schema.TOTALS_SERIES)).statistics
+        if bounds and bounds.has_min_max and np.any((kinds >= bounds.min) & (kinds <= bounds.max)):
             lists = file.read_row_group(number, columns=[schema.TOTALS], use_threads=False)[schema.TOTALS]
             totals = _flat(lists.combine_chunks(), first_stack)
             wanted = np.isin(totals.series, kinds, kind="table")
-            if int(totals.stack.max()) >= len(node_self):
+            if int(totals.stack.max()) >= len(sums):
                 raise ValueError(
-                    f"a total refers to stack {int(totals.stack.max())}, but the block has only {len(node_self)} stacks"
+                    f"a total refers to stack {int(totals.stack.max())}, but the block has only {len(sums)} stacks"
                 )
-            np.add.at(node_self, totals.stack[wanted], totals.value[wanted])
+            sums.add(totals.stack[wanted], totals.value[wanted])
             found.append(np.unique(totals.series[wanted]))
         first_stack += group.num_rows
     return np.unique(np.concatenate(found))

@@ -13,7 +13,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from ingest.profiles.stacks.columns import I64, Symbols
+from ingest.profiles.stacks.columns import I64, U32, Symbols
+from ingest.profiles.stacks.projection import subtree
 from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
 from ingest.storage.block.symbol_tables import column, owned, symbols_of
@@ -69,12 +70,9 @@ class PartialSymbols:
         """Return whether the stacks from ``first_stack`` to ``last_stack`` are in this range."""
         return self.before < first_stack and last_stack < self.before + self.symbols.node_count
 
-    def pick(self, stack_self: I64) -> I64:
-        """Return the entries of ``stack_self`` for the root and for this range of stacks.
-
-        ``stack_self`` has one entry for each stack of the whole block.
-        """
-        return np.concatenate((stack_self[:1], stack_self[self.before + 1 : self.before + self.symbols.node_count]))
+    def subtree(self, stacks: I64) -> tuple[Symbols, U32]:
+        """Return the tree of these stacks, which are the root or in this range, and their numbers in it."""
+        return subtree(self.symbols, np.maximum(stacks - self.before, 0))
 
 
 class SymbolFiles:
@@ -116,10 +114,11 @@ class SymbolFiles:
         return PartialSymbols(symbols_of(tables, first_rows), first_rows[schema.STACKS])
 
     def _rows(self, path: str, needed: I64) -> tuple[Any, int]:
-        """Read the row groups that contain the ``needed`` rows. Return the table and the index of its first row."""
+        """Read the range of rows that spans the ``needed`` rows. Return the table and the index of its first row."""
         starts = self._starts[path]
-        first, end = _covering(starts, int(needed.min()), int(needed.max())) if len(needed) else (0, 0)
-        return self._read(path, first, end), int(starts[first])
+        first_row, last_row = (int(needed.min()), int(needed.max())) if len(needed) else (0, -1)
+        first, end = _covering(starts, first_row, last_row)
+        return self._read(path, first, end)[first_row - starts[first] : last_row + 1 - starts[first]], first_row
 
     def _read(self, path: str, first: int, end: int, columns: list[str] | None = None) -> Any:
         with reading(self._block, path):

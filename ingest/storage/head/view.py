@@ -11,6 +11,7 @@ from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols
+from ingest.profiles.stacks.projection import subtree
 from ingest.storage.head.columns import Chunk
 from ingest.storage.head.content import HeadContent, by_chunk, sample_groups
 from ingest.storage.head.head_kernels import (
@@ -26,6 +27,7 @@ from ingest.storage.head.head_kernels import (
 )
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.grouping import distinct, group_rows
+from ingest.storage.parts.node_sums import NodeSums
 from ingest.storage.parts.part import Rows, SeriesDigest, SeriesMatch, empty_rows, ordered_rows, series_digests
 from ingest.storage.parts.sample_groups import SampleGroups
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
@@ -152,14 +154,11 @@ class HeadView:
         """Return the symbols that the samples' node numbers refer to."""
         return self.symbol_columns
 
-    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
-        """Return all of the head's symbols, and ``node_self`` unchanged.
+    def symbols_for(self, nodes: I64) -> tuple[Symbols, U32]:
+        """See :meth:`ingest.storage.parts.sample_sums.SampleSource.symbols_for`."""
+        return subtree(self.symbol_columns, nodes)
 
-        Unlike a block, a head has all its symbols in memory, so there is no need to select a subset.
-        """
-        return self.symbol_columns, node_self
-
-    def known_sums(self, row_index: I64, node_self: I64) -> I64:
+    def known_sums(self, row_index: I64, sums: NodeSums) -> I64:
         """Return ``row_index`` unchanged: a head has no precomputed sums, so the samples of all these rows must be
         read.
         """

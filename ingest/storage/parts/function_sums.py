@@ -14,7 +14,8 @@ from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import function_names, project_nodes_by_name
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.grouping import sum_by
-from ingest.storage.parts.sample_kernels import add_rows, cell_totals
+from ingest.storage.parts.node_sums import NodeSums
+from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.sample_sums import SampleSource
 
 #: Functions with a smaller share of a part's total are omitted, which bounds the size of the result.
@@ -24,13 +25,12 @@ _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.f
 
 def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
     """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
-    node_self = np.zeros(part.node_count, np.int64)
-    bounds = [
-        add_rows(run.node, run.value, run.offset, run.count, node_self) for run in part.runs(row_index, False, False)
-    ]
-    low, high = min((low for low, _ in bounds), default=1), max((high for _, high in bounds), default=0)
-    used = np.append(0, np.flatnonzero(node_self[low : high + 1] != 0) + low)
-    profile, node_map = merged_by_name(part, used, node_self[used])
+    of_nodes = NodeSums(part.node_count)
+    for run in part.runs(row_index, False, False):
+        of_nodes.add_rows(run.node, run.value, run.offset, run.count)
+    nodes, values = of_nodes.take()
+    node_map = np.zeros(part.node_count, np.uint32)
+    profile, node_map[nodes] = merged_by_name(part, nodes, values)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
     names = function_names(profile.symbols)
     is_outermost = outermost(parents, node_names)
@@ -52,15 +52,11 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
 
 def merged_by_name(part: SampleSource, nodes: I64, values: I64) -> tuple[StackProfile, U32]:
     """Merge the values of distinct nodes by function name. Also return each node's number in the merged profile."""
-    # ``symbols_for`` may renumber nodes. Passing each node's position, counted from 1, reveals the mapping.
-    positions = np.zeros(part.node_count, np.int64)
-    positions[nodes] = np.arange(1, len(nodes) + 1)
-    bounds = int(nodes.min(initial=part.node_count, where=nodes > 0)), int(nodes.max(initial=0))
-    symbols, positions = part.symbols_for(positions, bounds)
-    profile, named_nodes = project_nodes_by_name(symbols, np.append(0, values)[positions])
-    node_map, is_given = np.zeros(part.node_count, np.uint32), positions > 0
-    node_map[nodes[positions[is_given] - 1]] = named_nodes[is_given]
-    return profile, node_map
+    symbols, numbers = part.symbols_for(nodes)
+    node_self = np.zeros(symbols.node_count, np.int64)
+    node_self[numbers] = values
+    profile, named_nodes = project_nodes_by_name(symbols, node_self)
+    return profile, named_nodes[numbers]
 
 
 def _added(found: I64) -> I64:

@@ -16,25 +16,23 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 
 
 @kernel
-def add_rows(node: U32, value: I64, offset: I64, count: I64, node_self: I64) -> tuple[int, int]:
-    """Add the values of these rows to their nodes. Return the lowest and highest of these nodes, except the root."""
-    low, high = len(node_self), 0
+def add_rows(node: U32, value: I64, offset: I64, count: I64, node_self: I64, is_used: Any) -> None:
+    """Add the values of these rows to their nodes, and mark those nodes in ``is_used``."""
     for i in range(len(offset)):
         for j in range(offset[i], offset[i] + count[i]):
             at = node[j]
             node_self[at] += value[j]
-            if at:
-                low, high = min(low, at), max(high, at)
-    return low, high
+            is_used[at] = True
 
 
 @kernel
-def add_selected(node: U32, value: I64, mask: Any, offset: I64, count: I64, node_self: I64) -> None:
+def add_selected(node: U32, value: I64, mask: Any, offset: I64, count: I64, node_self: I64, is_used: Any) -> None:
     """Like :func:`add_rows`, but only for the samples that ``mask`` (bool[n]) selects."""
     for i in range(len(offset)):
         for j in range(offset[i], offset[i] + count[i]):
             if mask[j]:
                 node_self[node[j]] += value[j]
+                is_used[node[j]] = True
 
 
 @kernel
@@ -191,8 +189,8 @@ def warm_up() -> None:
     """Compile every kernel of this file."""
     u32, i64, u64 = np.zeros(1, np.uint32), np.ones(1, np.int64), np.ones(1, np.uint64)
     zero, mask = np.zeros(1, np.int64), np.ones(1, np.bool_)
-    add_rows(u32, i64, zero, i64, zero.copy())
-    add_selected(u32, i64, mask, zero, i64, zero.copy())
+    add_rows(u32, i64, zero, i64, zero.copy(), mask)
+    add_selected(u32, i64, mask, zero, i64, zero.copy(), mask)
     cell_totals(u32, i64, zero, i64, zero)
     label_set_totals(i64, zero, i64, zero, zero, np.arange(2), u32, u32, mask)
     split_groups(np.arange(2), u32, u32, u32, mask)

@@ -18,7 +18,8 @@ from ingest.profiles.stacks.go_pgo import nearest_the_leaf
 from ingest.profiles.stacks.projection import by_name as project
 from ingest.profiles.stacks.projection import project_by_name, prune
 from ingest.profiles.stacks.stack_selection import selected_nodes
-from ingest.storage.parts.sample_kernels import add_rows, add_selected, match_traces, row_totals, span_totals
+from ingest.storage.parts.node_sums import NodeSums
+from ingest.storage.parts.sample_kernels import match_traces, row_totals, span_totals
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,17 +45,11 @@ class SampleSource(Protocol):
     def symbols(self) -> Symbols:
         """Return the symbols that the samples' node numbers refer to."""
 
-    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
-        """Return the symbols that are needed for the nodes with a non-zero value, and the values of these nodes.
+    def symbols_for(self, nodes: I64) -> tuple[Symbols, U32]:
+        """Return symbols whose tree has only ``nodes`` and their ancestors, and the numbers of ``nodes`` in it."""
 
-        ``node_self`` has one int64 value per node. The returned values are indexed by the node numbers of the returned
-        symbols. ``bounds``, if known, are the lowest and the highest node with a value, apart from the root.
-        """
-
-    def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Add any precomputed sums for these rows to ``node_self``. Return the rows whose samples must
-        still be read.
-        """
+    def known_sums(self, row_index: I64, sums: NodeSums) -> I64:
+        """Add any precomputed sums for these rows to ``sums``. Return the rows whose samples must still be read."""
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows as runs (contiguous arrays). Each row is in exactly one run."""
@@ -72,18 +67,17 @@ class SpanTotals:
 
 def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: SampleFilter) -> StackProfile:
     """Sum these rows' values per stack. See :meth:`ingest.storage.parts.part.Part.merge`."""
-    node_self = np.zeros(part.node_count, np.int64)
-    bounds = None
+    sums = NodeSums(part.node_count)
     if choice.picks_spans or choice.traces:
         for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
-            add_selected(run.node, run.value, _sample_mask(run, choice), run.offset, run.count, node_self)
+            sums.add_selected(run.node, run.value, run.offset, run.count, _sample_mask(run, choice))
     else:
-        rest_index = part.known_sums(row_index, node_self)
-        runs = part.runs(rest_index, False, False)
-        added = [add_rows(run.node, run.value, run.offset, run.count, node_self) for run in runs]
-        if added and len(rest_index) == len(row_index):
-            bounds = min(low for low, _ in added), max(high for _, high in added)
-    symbols, node_self = part.symbols_for(node_self, bounds)
+        for run in part.runs(part.known_sums(row_index, sums), False, False):
+            sums.add_rows(run.node, run.value, run.offset, run.count)
+    nodes, values = sums.take()
+    symbols, numbers = part.symbols_for(nodes)
+    node_self = np.zeros(symbols.node_count, np.int64)
+    node_self[numbers] = values
     if choice.picks_stacks:
         node_self[~selected_nodes(symbols, choice)] = 0
     if choice.function:

@@ -13,11 +13,12 @@ from ingest.profiles.coverage import ranges
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.sample_labels import GROUP_ID_MASK
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
-from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile
+from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.labelled_series import LabelledSeries
+from ingest.storage.parts.node_sums import NodeSums
 from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.sample_kernels import split_groups
@@ -92,10 +93,10 @@ class SplitRows:
     def symbols(self) -> Symbols:
         return self._part.symbols()
 
-    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
-        return self._part.symbols_for(node_self, bounds)
+    def symbols_for(self, nodes: I64) -> tuple[Symbols, U32]:
+        return self._part.symbols_for(nodes)
 
-    def known_sums(self, row_index: I64, node_self: I64) -> I64:
+    def known_sums(self, row_index: I64, sums: NodeSums) -> I64:
         """Return ``row_index`` unchanged, because precomputed sums cover whole rows."""
         return row_index
 

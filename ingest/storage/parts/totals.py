@@ -45,8 +45,9 @@ class Totals:
             for run in part.runs(row_index, False, False)
         ]
         cell, node, total = np.concatenate([np.zeros((3, 0), np.int64), *found], axis=1)
-        profile, node_map = merged_by_name(part, *np.unique(node, return_counts=True))
-        names, named = [*function_names(profile.symbols), ""], node_map[node]
+        nodes, of_entry = distinct(node)
+        profile, numbers = merged_by_name(part, nodes, np.ones_like(nodes))
+        names, named = [*function_names(profile.symbols), ""], numbers[of_entry]
         used, leaf = distinct(np.where(named, profile.symbols.node_location[named], len(names) - 1))
         group, step = group[member][cell], step[member][cell]
         return cls(groups, [names[one] for one in used.tolist()], *sum_by((group, step, leaf), total))

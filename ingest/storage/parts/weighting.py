@@ -12,8 +12,9 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import ranges
 from ingest.profiles.gauges import process_of
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
-from ingest.profiles.stacks.columns import I64, U64, Symbols
+from ingest.profiles.stacks.columns import I64, U32, U64, Symbols
 from ingest.storage.parts.grouping import Integers, distinct
+from ingest.storage.parts.node_sums import NodeSums
 from ingest.storage.parts.part import RowSource
 from ingest.storage.parts.sample_sums import SampleRun
 
@@ -67,11 +68,10 @@ class WeightedRows:
         """Return the symbols of the part."""
         return self.part.symbols()
 
-    def symbols_for(self, node_self: I64, bounds: tuple[int, int] | None = None) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a non-zero value, and the values of those nodes."""
-        return self.part.symbols_for(node_self, bounds)
+    def symbols_for(self, nodes: I64) -> tuple[Symbols, U32]:
+        return self.part.symbols_for(nodes)
 
-    def known_sums(self, row_index: I64, node_self: I64) -> I64:
+    def known_sums(self, row_index: I64, sums: NodeSums) -> I64:
         """Return ``row_index`` unchanged, because precomputed sums are not weighted."""
         return row_index
 

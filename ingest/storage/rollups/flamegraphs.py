@@ -19,7 +19,7 @@ import pyarrow as pa
 from ingest.profiles.flamegraph.flamegraph_kernels import cut_nodes, moved_values
 from ingest.profiles.stacks.columns import I64, U32
 from ingest.profiles.stacks.projection import function_names, project_nodes_by_name
-from ingest.profiles.stacks.projection_kernels import keep_ancestors, new_nodes, node_totals, used_in_order
+from ingest.profiles.stacks.projection_kernels import node_totals, paths_to
 from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.grouping import distinct, sum_by
@@ -136,12 +136,7 @@ class _Sums:
 
     def _trees(self, cells: I64, nodes: I64, values: I64) -> Iterator[tuple[_Tree, bool]]:
         """Yield the trees of one service and profile type, each with a flag that is true for hourly trees."""
-        used = np.zeros(len(self._parents), np.bool_)
-        used[nodes] = True
-        keep_ancestors(self._parents, used)
-        order = used_in_order(used)
-        node_map, parents = new_nodes(self._parents, order)
-        names, places = self._names[order], node_map[nodes]
+        parents, names, places = paths_to(self._parents, self._names, nodes)
         if self._hours > 1:
             for first, end in _runs(cells // self._hours):
                 group = int(cells[first]) // self._hours
