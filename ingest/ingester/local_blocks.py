@@ -155,7 +155,7 @@ class LocalBlocks:
         return found
 
     def evict(self, ulids: Iterable[str]) -> None:
-        """Stop serving these blocks, then delete them. Reads that are already using the blocks can finish."""
+        """Stop serving these blocks, then delete them. A read that is using one of them must start again."""
         for block, path in [self._blocks.pop(ulid) for ulid in ulids]:
             of_tenant = self._of_tenant[block.tenant]
             del of_tenant[block.part_id]

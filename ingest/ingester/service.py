@@ -237,11 +237,7 @@ class Ingester:
     ) -> None:
         try:
             with reading_while(is_wanted):
-                check_wanted()
-                if request.op in OF_SAMPLES:
-                    result = execute_sample_read(request, self._store.sample_parts(request.tenant), [])
-                else:
-                    result = execute_read_ahead(request, self._store.parts(request.tenant))
+                result = self._execute(request)
             reply(result)
         except QueryCancelledError:
             return
@@ -250,6 +246,19 @@ class Ingester:
             reply(f"{type(error).__name__}: {error}")
         finally:
             self._store.trim_memory(request.tenant)
+
+    def _execute(self, request: ReadRequest) -> ReadReply:
+        """Run a request, and run it again if a block was evicted meanwhile: its missing files are not damage."""
+        while True:
+            check_wanted()
+            blocks = {block.part_id for block in self._store.blocks.of(request.tenant)}
+            if request.op in OF_SAMPLES:
+                result = execute_sample_read(request, self._store.sample_parts(request.tenant), [])
+            else:
+                result = execute_read_ahead(request, self._store.parts(request.tenant))
+            damaged = blocks.intersection(note.partition(" ")[0] for note in result.damaged)
+            if all(map(self._store.blocks.has, damaged)):
+                return result
 
     def _committed(self, codes: list[bytes]) -> None:
         self._stored_profiles += sum(one.count(AckCode.STORED) for one in codes)

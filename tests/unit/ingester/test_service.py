@@ -1,9 +1,10 @@
-"""An ingester's status: how many profiles it stored, and whether its last upload succeeded."""
+"""An ingester's status, uploads and reads."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 
@@ -12,6 +13,7 @@ from ingest.ingester.committer import WriteMessage
 from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
+from ingest.reading.messages import PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import Meta
 from ingest.storage.files.errors import StorageError
 from tests.support.cluster.cluster import wait_for
@@ -37,10 +39,11 @@ class Scene:
 
     def __init__(self, directory: Path, leave_timeout_seconds: float = 60) -> None:
         self.catalogue = Catalogue()
+        self.store = Ingesters(directory).open()
         self.ingester = Ingester(
             "ingester-1",
             DirectoryLock(directory),
-            Ingesters(directory).open(),
+            self.store,
             MemoryBucket(),
             self.catalogue,
             MaintenanceConfig(3600, 3600, 3600, leave_timeout_seconds),
@@ -121,3 +124,24 @@ def test_one_flush_uploads_the_blocks_of_many_tenants(scene: Scene) -> None:
     scene.write(1, tenants=tenants)
     assert scene.ingester.leave(flush=True)
     assert sorted(scene.catalogue.tenants) == sorted(tenants)
+
+
+@pytest.mark.parametrize("is_evicted", [True, False])
+def test_a_block_that_is_evicted_during_a_read_is_gone_and_not_damaged(scene, monkeypatch, is_evicted) -> None:
+    scene.write(1)
+    assert scene.ingester.flush()
+    [block] = scene.store.parts(TENANT)
+    select_series, replies = block.select_series, SimpleQueue()
+
+    def without_files(matchers):
+        if is_evicted:
+            scene.store.evict([block.part_id])
+        else:
+            (block.directory / "series.parquet").unlink()
+        return select_series(matchers)
+
+    monkeypatch.setattr(block, "select_series", without_files)
+    request = ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 2**62, parts=[PartSelection(block.part_id)])
+    scene.ingester.read(request, replies.put, lambda: True)
+    reply = replies.get(timeout=30)
+    assert (reply.gone, len(reply.damaged)) == (([block.part_id], 0) if is_evicted else ([], 1))
