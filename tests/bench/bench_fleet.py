@@ -86,8 +86,10 @@ def sparse_week(start: int, workers: int) -> Iterator[Planned]:
 class Replay:
     """Pushes a fleet's uploads, and queries them."""
 
-    def __init__(self, cluster: Cluster, uploads: Sequence[Upload], start: int, seconds: int) -> None:
-        self.cluster, self._uploads = cluster, uploads
+    def __init__(
+        self, cluster: Cluster, uploads: Sequence[Upload], start: int, seconds: int, has_distinct_code: bool = False
+    ) -> None:
+        self.cluster, self._uploads, self._has_distinct_code = cluster, uploads, has_distinct_code
         self._range = {"from": start * 1000, "until": (start + seconds) * 1000 - 1}
         self._sent: defaultdict[str, Counter[Upload]] = defaultdict(Counter)
         self._queried = 0
@@ -129,10 +131,19 @@ class Replay:
         self._sent[service][upload] += 1
         pod, process = divmod(worker, _WORKERS_PER_POD)
         labels = {"service_name": service, "pod": f"{service}-{release}-{pod}", "process": str(process)}
-        return upload.body(labels | {"version": version, "release": version}, int(seconds * 1e9))
+        renamed = self._renamed(service, release)
+        return upload.body(labels | {"version": version, "release": version}, int(seconds * 1e9), renamed)
+
+    def _renamed(self, service: str, release: int) -> dict[str, str]:
+        """Give each service its own routes and views, and each release its own library paths."""
+        number = int(service.removeprefix("store") or 0)
+        renamed = {"shelves": f"shel{number:03}", "shelf_": f"sh{number:03}_", "/lib/py": f"/{number:03}{release:02}/"}
+        return renamed if self._has_distinct_code else {}
 
     def queries(self, service: str) -> dict[str, Query]:
         selector, route, cpu = f'service_name="{service}"', self._route(), {"profile_type": CPU_TIME.id}
+        for old, new in self._renamed(service, 0).items():
+            route = route.replace(old, new)
         whole, page = self._range | {"query": f"{{{selector}}}"}, self._range | {"service": service}
         of_route, sides = self._range | {"query": f'{{{selector},route="{route}"}}'}, {}
         for side, version in (("left", "1.1"), ("right", "1.2")):
@@ -240,10 +251,12 @@ def kept_blocks(cluster: Cluster) -> set[str]:
         return {ulid for (ulid,) in database.execute("SELECT ulid FROM ingest_blockrecord WHERE state = 'kept'")}
 
 
-def pushed(fleets: Sequence[tuple[Cluster, int]], uploads: Sequence[Upload], minutes: int) -> list[Replay]:
+def pushed(
+    fleets: Sequence[tuple[Cluster, int]], uploads: Sequence[Upload], minutes: int, has_distinct_code: bool
+) -> list[Replay]:
     """Push the last minutes of fleets with these numbers of workers. They take turns, one minute of data at a time."""
     start, began = int(time.time()) - min(60 * minutes, 3540), time.monotonic()  # older profiles are rejected
-    replays = {Replay(cluster, uploads, start, 60 * minutes): workers for cluster, workers in fleets}
+    replays = {Replay(cluster, uploads, start, 60 * minutes, has_distinct_code): workers for cluster, workers in fleets}
     plans = {replay: continuous(start, 60 * minutes, workers) for replay, workers in replays.items()}
     with ExitStack() as counters:
         for replay in replays:
@@ -340,8 +353,10 @@ def main() -> None:
     parser.add_argument("--minutes", type=int, default=60)
     parser.add_argument("--replicas", type=int, default=1)
     parser.add_argument("--alone", action="store_true", help="without the second server")
-    parser.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
-    parser.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--distinct-code", action="store_true", help="services and releases share no stacks")
+    kind.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
+    kind.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
     parser.add_argument("--recording", type=Path, help="a folder of uploads; it is recorded if it does not exist")
     parser.add_argument("--record-seconds", type=int, default=400)
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
@@ -363,7 +378,7 @@ def main() -> None:
             fleets = [(cluster, options.workers)]
             if not options.alone:
                 fleets.append((servers.enter_context(running(Path(scratch, "small"), options)), options.workers // 10))
-            measure(*pushed(fleets, uploads, options.minutes), replicas=options.replicas)
+            measure(*pushed(fleets, uploads, options.minutes, options.distinct_code), replicas=options.replicas)
         peaks = {role: memory.peak_rss // MIB for role, memory in cluster_memory(cluster).items()}
         show("peak memory of the largest process", max(peaks.values()), "MiB", "<= 1024", str(peaks))
 

@@ -100,14 +100,19 @@ class Upload:
                 self.cpu_ns[route] += sample.value[0]
             self.calls += sample.value[0] * (name == "calls")
 
-    def body(self, labels: Mapping[str, str], time_ns: int) -> bytes:
-        """Return a push request with these labels and this timestamp, and with new span and trace ids."""
+    def body(self, labels: Mapping[str, str], time_ns: int, renamed: Mapping[str, str]) -> bytes:
+        """Return a push request with these labels and this timestamp, and with new span and trace ids.
+
+        ``renamed`` maps parts of the profiles' strings to replacements of the same length.
+        """
         digits = np.frombuffer(os.urandom(16 * self._id_count).hex().encode(), np.uint8)
         request = push_pb2.PushRequest()
         shared = [{"name": name, "value": value} for name, value in sorted(labels.items())]
         for name, raw, target, source in self._profiles:
             message = bytearray(raw + number(9, time_ns))
             np.frombuffer(message, np.uint8)[target] = digits[source]
+            for old, new in renamed.items():
+                message = message.replace(old.encode(), new.encode())
             series = request.series.add(labels=[{"name": "__name__", "value": name}, *shared])
             series.samples.add(raw_profile=igzip.compress(message, 1))
         return request.SerializeToString()
