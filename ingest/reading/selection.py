@@ -17,7 +17,7 @@ from ingest.reading.messages import ReadRequest
 from ingest.storage.parts.deletions import PartDeletions
 from ingest.storage.parts.group_sums import GroupSums, sum_rows, sum_sample_groups
 from ingest.storage.parts.grouping import distinct, is_among
-from ingest.storage.parts.labelled_series import LabelledSeries, has_sample_labels, match_series, possible_label_sets
+from ingest.storage.parts.labelled_series import LabelledSeries, has_sample_labels, match_series
 from ingest.storage.parts.part import Part, Rows, RowSource, SeriesDigest, empty_rows, series_digests
 from ingest.storage.parts.series_table import Series
 from ingest.storage.parts.split_rows import SplitRows, row_batches
@@ -124,9 +124,8 @@ class MatchingRows:
 
     def _split(self, rows: Rows, with_totals: bool) -> Iterator[tuple[SplitRows, Rows]]:
         matchers = self._open_matchers()
-        is_wanted = possible_label_sets(self._part, self.series, matchers)
         for batch in row_batches(rows):
-            split = SplitRows(self._part, batch, is_wanted)
+            split = SplitRows(self._part, batch, matchers)
             groups = split.rows(split.series.select(matchers), with_totals)
             yield split, self._with_ids(self._deletions.groups(split.series, groups))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from bisect import bisect_right
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any, Final
 
 import numpy as np
@@ -13,7 +14,7 @@ import pyarrow as pa
 from ingest.profiles.coverage import ranges
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block.files import BlockFiles
-from ingest.storage.block.symbol_tables import column
+from ingest.storage.block.symbol_tables import column, whole
 from ingest.storage.parts.grouping import Integers, distinct
 from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn
 
@@ -51,7 +52,7 @@ class StoredLabels(ColumnarSeries):
     def label_names(self, series: I64 | None = None) -> list[str]:
         """Return the sorted label names of the given series, or of all series if the argument is None."""
         if series is None:
-            return sorted({name for group in range(len(self._starts) - 1) for name in self._row_group(group).names})
+            return list(self._names)
         pieces = self._by_row_group(series)
         return sorted({name for group, _, rows in pieces for name in self._row_group(group).names_of(rows)})
 
@@ -61,6 +62,18 @@ class StoredLabels(ColumnarSeries):
             return self._row_group(0).column(name, series)
         pieces = [(at, self._row_group(group).column(name, rows)) for group, at, rows in self._by_row_group(series)]
         return pieces[0][1] if len(pieces) == 1 else LabelColumn.overlaid(len(series), pieces)
+
+    @cached_property
+    def _names(self) -> list[str]:
+        """The names in all rows. Most queries need them, so the values of other services are not decoded for them."""
+        if len(self._starts) == 2:
+            return sorted(self._row_group(0).names)
+        file, names = self._files.open(self._path), set[str]()
+        with self._files.reading(self._path):
+            for group in range(file.num_row_groups):
+                keys = file.read_row_group(group, ["labels.key_value.key"], use_threads=False)["labels"]
+                names.update(dictionary_encoded(whole(keys).flatten().field(0))[0])
+        return sorted(names)
 
     def _by_row_group(self, series: I64) -> Iterator[tuple[int, I64, I64]]:
         """Yield each row group with some of ``series``: its number, their positions, and their rows in the group."""

@@ -10,7 +10,7 @@ import pyarrow as pa
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block import schema
 from ingest.storage.block.list_columns import list_column
-from ingest.storage.parts.grouping import sum_by, union
+from ingest.storage.parts.grouping import sum_by
 from ingest.storage.parts.sample_groups import SampleGroups, offsets_of
 from ingest.storage.parts.series_table import Series
 
@@ -27,7 +27,8 @@ class LabelSetWriter:
 
     def add(self, series: I64, groups: SampleGroups) -> list[Any]:
         """Record the next rows, which are ordered by series. Return their columns for ``profiles.parquet``."""
-        new = union(groups.label_set[self._numbers[groups.label_set] < 0])
+        new = groups.label_set[self._numbers[groups.label_set] < 0]
+        new = new[np.sort(np.unique(new, return_index=True)[1])]
         self._numbers[new] = np.arange(len(new)) + len(self._used)
         self._used += new.tolist()
         ids = self._numbers[groups.label_set]

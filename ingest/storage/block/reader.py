@@ -209,11 +209,11 @@ class Block:
 
     def sample_groups(self, row_index: I64) -> SampleGroups:
         """Return the groups of at least one row."""
-        file = self._files.open(schema.PROFILES)
-        pieces = self._by_row_group(row_index)
-        return SampleGroups.interleaved(
-            [(at, read_sample_groups(self.meta, file, group).take(rows)) for group, at, rows in pieces]
-        )
+        cache, open_file, pieces = self._sample_cache, functools.cache(self._files.open), []
+        for group, at, rows in self._by_row_group(row_index):
+            read = functools.partial(read_sample_groups, self.meta, open_file, group)
+            pieces.append((at, (cache.sample_groups(self.part_id, group, read) if cache else read()).take(rows)))
+        return SampleGroups.interleaved(pieces)
 
     def series_label_sets(self, series: I64) -> tuple[I64, I64]:
         """Return the sorted (series, label set) pairs that occur in these series, without reading their rows."""
@@ -282,11 +282,8 @@ class Block:
         cache = None if with_spans or with_traces else self._sample_cache
         open_file = functools.cache(self._files.open)
         for group, at, picked in self._by_row_group(row_index):
-            samples = cache.get(self.part_id, group) if cache else None
-            if samples is None:
-                samples = self._samples(open_file, group, with_spans, with_traces)
-                if cache:
-                    cache.put(self.part_id, group, samples)
+            read = functools.partial(self._samples, open_file, group, with_spans, with_traces)
+            samples = cache.samples(self.part_id, group, read) if cache else read()
             offset = samples.offsets[picked]
             count = samples.offsets[picked + 1] - offset
             yield SampleRun(at, offset, count, samples.node, samples.value, samples.span, samples.trace)

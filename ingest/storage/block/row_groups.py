@@ -30,6 +30,10 @@ class RowGroupSamples:
     span: U64  #: empty if not requested or not in the row group
     trace: U64  #: uint64[n, 2]; uint64[0, 2] if not requested or not in the row group
 
+    @property
+    def memory_bytes(self) -> int:
+        return sum(one.nbytes for one in (self.offsets, self.node, self.value, self.span, self.trace))
+
 
 @dataclass(frozen=True, slots=True)
 class GroupRows:
@@ -108,15 +112,16 @@ class RowGroups:
         """Return the sample groups of a row group, after checking that they add up to its ``samples``."""
         if not self._meta.has_label_sets:
             return SampleGroups.unlabelled(np.diff(samples.offsets))
-        found = read_sample_groups(self._meta, self._file, group)
+        found = read_sample_groups(self._meta, self._open_file, group)
         with reading(self._meta.ulid, schema.PROFILES):
             if not np.array_equal(offsets_of(found.size)[found.offsets], samples.offsets):
                 raise ValueError(f"row group {group}: label_set_sizes do not sum to the number of samples")
         return found
 
 
-def read_sample_groups(meta: BlockMeta, file: Any, group: int) -> SampleGroups:
+def read_sample_groups(meta: BlockMeta, open_file: Callable[[str], Any], group: int) -> SampleGroups:
     """Read the sample groups of one row group of a block with label sets."""
+    file = open_file(schema.PROFILES)
     with reading(meta.ulid, schema.PROFILES):
         table = file.read_row_group(group, columns=["label_set_ids", "label_set_sizes"], use_threads=False)
         (offsets, label_set), (size_offsets, size) = map(flat_lists, table.columns)

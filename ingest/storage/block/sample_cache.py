@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import replace
+from typing import TypeVar
 
 from ingest.storage.block.row_groups import RowGroupSamples
+from ingest.storage.parts.sample_groups import SampleGroups
+
+_Entry = TypeVar("_Entry", RowGroupSamples, SampleGroups)
 
 #: Approximate memory overhead of one entry.
 _ENTRY_BYTES = 1000
@@ -15,36 +20,33 @@ _ENTRY_BYTES = 1000
 class SampleCache:
     """A thread-safe LRU cache of decoded row groups, shared by all blocks. Span and trace ids are not cached.
 
-    The size limit is enforced on every insertion, so even a query that reads many blocks cannot exceed it.
+    The size limit is enforced on every insertion, so even a query that reads many blocks cannot exceed it. Columns are
+    copied, because they are views of Arrow buffers that may be larger. Callers must not modify them.
     """
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self._groups: OrderedDict[tuple[str, int], RowGroupSamples] = OrderedDict()
+        self._groups: OrderedDict[tuple[str, int, type], RowGroupSamples | SampleGroups] = OrderedDict()
         self._lock = threading.Lock()
         self.memory_bytes = 0
 
-    def get(self, block: str, group: int) -> RowGroupSamples | None:
-        """Return the cached samples of a row group, or None. ``block`` is the block's ULID.
+    def samples(self, block: str, group: int, read: Callable[[], RowGroupSamples]) -> RowGroupSamples:
+        """Return the samples of a row group, from ``read`` unless they are cached. ``block`` is the block's ULID."""
 
-        Callers must not modify the returned samples.
-        """
-        with self._lock:
-            if (samples := self._groups.get((block, group))) is not None:
-                self._groups.move_to_end((block, group))
-            return samples
+        def copied() -> RowGroupSamples:
+            found = read()
+            return replace(found, node=found.node.copy(), value=found.value.copy())
 
-    def put(self, block: str, group: int, samples: RowGroupSamples) -> None:
-        """Cache the samples of a row group, unless they are larger than the whole cache."""
-        # Copy the columns, because they are views of Arrow buffers that may be larger.
-        samples = replace(samples, node=samples.node.copy(), value=samples.value.copy())
-        with self._lock:
-            if (block, group) in self._groups or _size_bytes(samples) > self._max_bytes:
-                return
-            self._groups[block, group] = samples
-            self.memory_bytes += _size_bytes(samples)
-            while self.memory_bytes > self._max_bytes:
-                self.memory_bytes -= _size_bytes(self._groups.popitem(last=False)[1])
+        return self._entry(block, group, RowGroupSamples, copied)
+
+    def sample_groups(self, block: str, group: int, read: Callable[[], SampleGroups]) -> SampleGroups:
+        """Like :meth:`samples`, for the division of the samples by labels."""
+
+        def copied() -> SampleGroups:
+            found = read()
+            return replace(found, label_set=found.label_set.copy(), size=found.size.copy())
+
+        return self._entry(block, group, SampleGroups, copied)
 
     def evict(self, block: str) -> None:
         """Drop all samples of the block with this ULID."""
@@ -52,6 +54,21 @@ class SampleCache:
             for key in [key for key in self._groups if key[0] == block]:
                 self.memory_bytes -= _size_bytes(self._groups.pop(key))
 
+    def _entry(self, block: str, group: int, kind: type[_Entry], read: Callable[[], _Entry]) -> _Entry:
+        key = block, group, kind
+        with self._lock:
+            if isinstance(cached := self._groups.get(key), kind):
+                self._groups.move_to_end(key)
+                return cached
+        found = read()
+        with self._lock:
+            if key not in self._groups and _size_bytes(found) <= self._max_bytes:
+                self._groups[key] = found
+                self.memory_bytes += _size_bytes(found)
+            while self.memory_bytes > self._max_bytes:
+                self.memory_bytes -= _size_bytes(self._groups.popitem(last=False)[1])
+        return found
 
-def _size_bytes(samples: RowGroupSamples) -> int:
-    return samples.offsets.nbytes + samples.node.nbytes + samples.value.nbytes + _ENTRY_BYTES
+
+def _size_bytes(entry: RowGroupSamples | SampleGroups) -> int:
+    return entry.memory_bytes + _ENTRY_BYTES

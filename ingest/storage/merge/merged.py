@@ -122,4 +122,4 @@ class _RecentSamples:
 
 
 def _bytes_of(samples: RowGroupSamples, groups: SampleGroups) -> int:
-    return groups.memory_bytes + sum(int(getattr(samples, name).nbytes) for name in RowGroupSamples.__slots__)
+    return groups.memory_bytes + samples.memory_bytes

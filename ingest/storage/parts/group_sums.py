@@ -45,7 +45,8 @@ def sum_sample_groups(
     relevant = {*names, *(one.name for one in matchers)}.intersection(part.series.label_names(series))
     member, kind = group_rows([part.series.column(name, series).codes + 1 for name in relevant], len(series))
     row_of_cell, cell = group_rows((kind[of_row], step), len(rows))
-    is_wanted, stored = possible_label_sets(part, series, matchers), part.sample_groups(rows.row_index)
+    stored = part.sample_groups(rows.row_index)
+    is_wanted = possible_label_sets(part, series, stored.label_set, matchers)
     found = []
     for run in part.runs(rows.row_index, False, False):
         sums, is_valid = label_set_totals(

@@ -13,7 +13,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, with_sample_labels
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.labels.sample_labels import can_label_samples
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.profiles.stacks.columns import I64, U32, U64, Labels
 from ingest.storage.parts.grouping import Integers, distinct, group_rows
 from ingest.storage.parts.part import Part, SeriesMatch
 from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn, Series
@@ -29,7 +29,6 @@ class LabelledSeries(ColumnarSeries):
         assert part.label_sets is not None
         self._senders: Series = part.series
         self._label_sets: Series = part.label_sets
-        self._sample_names = set(part.label_sets.label_names())
         self.sender = sender  #: index into the part's series
         self.label_set = label_set  #: index into the part's label sets
 
@@ -72,8 +71,6 @@ class LabelledSeries(ColumnarSeries):
         senders, of_pair = self._distinct_senders
         own = self._senders.column(name, senders)
         own = LabelColumn(own.values, own.codes[of_pair[series]])
-        if name not in self._sample_names:
-            return own
         lacking = np.flatnonzero(own.codes < 0)
         if not len(lacking):
             return own
@@ -103,7 +100,7 @@ def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
         is_open = _may_have_label_sets(part, series, column.codes < 0)
         # Compaction may have moved the matching groups to another block. The remaining row must still be found, so that
         # the querier ignores the row's uncompacted replicas.
-        if is_open.any() and not part.is_compacted and matcher.name not in _sample_label_names(part):
+        if is_open.any() and not part.is_compacted and not _is_sample_label(part, matcher.name):
             is_open[:] = False
         if is_open.any():
             open_names.add(matcher.name)
@@ -112,14 +109,15 @@ def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
     return SeriesMatch(series, series[is_undecided], frozenset(open_names))
 
 
-def possible_label_sets(part: Part, series: I64, matchers: Sequence[Matcher]) -> NDArray[np.bool_]:
-    """Return a mask of the label sets that satisfy the matchers on labels that none of these series has."""
+def possible_label_sets(part: Part, series: I64, label_set: U32, matchers: Sequence[Matcher]) -> NDArray[np.bool_]:
+    """Return a mask of the sets in ``label_set`` that satisfy the matchers on labels that none of ``series`` has."""
     assert part.label_sets is not None
-    names, every = _sample_label_names(part), np.arange(len(part.label_sets))
-    is_possible = np.ones(len(every), np.bool_)
+    is_possible = np.zeros(len(part.label_sets), np.bool_)
+    is_possible[label_set] = True
     for matcher in matchers:
-        if matcher.name in names and (part.series.column(matcher.name, series).codes < 0).all():
-            is_possible &= part.label_sets.column(matcher.name, every).matches(matcher)
+        if (part.series.column(matcher.name, series).codes < 0).all():
+            left = np.flatnonzero(is_possible)
+            is_possible[left] = part.label_sets.column(matcher.name, left).matches(matcher)
     return is_possible
 
 
@@ -128,8 +126,8 @@ def has_sample_labels(part: Part, series: I64, names: Iterable[str] | None) -> b
     if names is None:
         return part.has_label_sets and bool(_may_have_label_sets(part, series, np.ones(len(series), np.bool_)).any())
     return part.has_label_sets and any(
-        name in _sample_label_names(part)
-        and _may_have_label_sets(part, series, part.series.column(name, series).codes < 0).any()
+        _may_have_label_sets(part, series, part.series.column(name, series).codes < 0).any()
+        and _is_sample_label(part, name)
         for name in filter(can_label_samples, names)
     )
 
@@ -145,5 +143,5 @@ def _may_have_label_sets(part: Part, series: I64, among: NDArray[np.bool_]) -> N
     return among & ~is_gauge[types.codes]
 
 
-def _sample_label_names(part: Part) -> list[str]:
-    return [] if part.label_sets is None else part.label_sets.label_names()
+def _is_sample_label(part: Part, name: str) -> bool:
+    return part.label_sets is not None and name in part.label_sets.label_names()

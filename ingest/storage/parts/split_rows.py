@@ -7,17 +7,18 @@ from itertools import pairwise
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ingest.profiles.coverage import ranges
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.sample_labels import GROUP_ID_MASK
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.labelled_series import LabelledSeries
+from ingest.storage.parts.grouping import distinct
+from ingest.storage.parts.labelled_series import LabelledSeries, possible_label_sets
 from ingest.storage.parts.node_sums import NodeSums
 from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.sample_groups import offsets_of
@@ -42,8 +43,10 @@ def row_batches(rows: Rows) -> Iterator[Rows]:
 class SplitRows:
     """A :class:`~ingest.storage.parts.part.RowSource` whose rows are the sample groups of stored rows."""
 
-    def __init__(self, part: Part, rows: Rows, is_wanted: NDArray[np.bool_]) -> None:
+    def __init__(self, part: Part, rows: Rows, matchers: Sequence[Matcher]) -> None:
+        """Groups whose label set alone fails one of the matchers are omitted."""
         groups = part.sample_groups(rows.row_index)
+        is_wanted = possible_label_sets(part, distinct(rows.series)[0], groups.label_set, matchers)
         self.part_id, self.node_count = part.part_id, part.node_count
         self._part, self._stored = part, rows
         columns, pairs = split_groups(groups.offsets, groups.label_set, groups.size, rows.series, is_wanted)
