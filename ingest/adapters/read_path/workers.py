@@ -97,8 +97,8 @@ class BlockWorker:
                 result: ReadReply | str = execute_on_blocks(request, blocks, damaged)
             if isinstance(result, ReadReply) and result.damaged:
                 outcome = ReadOutcome.FAILED
-                for note in result.damaged:
-                    self._cache.evict(note.partition(" ")[0])
+                for part_id in {note.partition(" ")[0] for note in result.damaged} - unreachable:
+                    self._cache.evict(part_id)
         except QueryCancelledError:
             self._on_read(ReadOutcome.ABANDONED)
             return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +16,9 @@ from ingest.storage.block.errors import reading
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.symbol_tables import TEXTS
 
+#: Ensures that the file with this name is in the block's directory. Raises StorageError or OSError.
+Fetch = Callable[[str], None]
+
 _FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (4)
 _LABELS: Final = ("labels.key_value.key", "labels.key_value.value")
 #: The string columns that are read as dictionaries.
@@ -27,20 +31,22 @@ _COLUMN_CHUNK_BYTES: Final = 800  # in a parsed footer
 class BlockFiles:
     """The data files of one block. Thread-safe."""
 
-    def __init__(self, directory: Path, meta: BlockMeta) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, meta: BlockMeta, fetch: Fetch | None) -> None:
+        self._directory, self._fetch = directory, fetch
         self.meta = meta
         self._footers: dict[str, Any] = {}
         self.memory_bytes = 0
 
     def open(self, path: str) -> Any:
-        """Open one file. Raises BlockDamagedError.
+        """Open one file. Raises BlockDamagedError, or BucketError if the file cannot be fetched.
 
         Plain reads on the calling thread are faster for small row groups than a memory map or Arrow's I/O threads.
         """
         entry, full = self.meta.file(path), self._directory / path
         footer = self._footers.get(path)
         with self.reading(path):
+            if self._fetch is not None:
+                self._fetch(path)
             if footer is None and footer_checksum(full) != entry.footer_xxh64:
                 raise ValueError("the footer does not match meta.json")
             file = pq.ParquetFile(

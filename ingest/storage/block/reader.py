@@ -25,7 +25,7 @@ from ingest.profiles.stacks.columns import (
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError
-from ingest.storage.block.files import BlockFiles
+from ingest.storage.block.files import BlockFiles, Fetch
 from ingest.storage.block.label_columns import StoredLabels
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.result_cache import BlockResultCache
@@ -67,12 +67,14 @@ class Block:
     if the data is invalid.
     """
 
-    def __init__(self, directory: Path, meta: BlockMeta, sample_cache: SampleCache | None = None) -> None:
+    def __init__(
+        self, directory: Path, meta: BlockMeta, sample_cache: SampleCache | None = None, fetch: Fetch | None = None
+    ) -> None:
         self.directory = directory
         self.meta = meta
-        self._sample_cache = sample_cache
+        self._sample_cache, self._fetch = sample_cache, fetch
         self._lock = threading.RLock()
-        self._files = BlockFiles(directory, meta)
+        self._files = BlockFiles(directory, meta, fetch)
         self._series: BlockSeries | None = None
         self._label_sets: StoredLabels | None = None
         self._groups: GroupBounds | None = None
@@ -163,7 +165,7 @@ class Block:
     def forget(self) -> None:
         """Drop all cached data. The next read loads it again."""
         with self._lock:
-            self._files = BlockFiles(self.directory, self.meta)
+            self._files = BlockFiles(self.directory, self.meta, self._fetch)
             self._series, self._label_sets, self._symbols = None, None, ()
             self._groups, self._rows, self._rows_bytes = None, {}, 0
             self.attached = None
@@ -399,14 +401,18 @@ class Block:
         return read_samples(self.meta, open_file, group, self._row_columns([group]).total, with_spans, with_traces)
 
 
-def read_meta(directory: Path) -> BlockMeta:
-    """Read and validate a block's metadata, without opening its data files. Raises BlockDamagedError."""
-    block = directory.name
+def parse_meta(directory: Path) -> BlockMeta:
+    """Read and validate a block's ``meta.json``. Raises BlockDamagedError."""
     try:
         with (directory / META_FILE).open("rb") as file:
-            meta = BlockMeta.from_json(file.read(_MAX_META_BYTES), block)
+            return BlockMeta.from_json(file.read(_MAX_META_BYTES), directory.name)
     except OSError as error:
-        raise BlockDamagedError(block, META_FILE, error.strerror or str(error)) from error
+        raise BlockDamagedError(directory.name, META_FILE, error.strerror or str(error)) from error
+
+
+def read_meta(directory: Path) -> BlockMeta:
+    """Like :func:`parse_meta`, but also check the sizes of the data files."""
+    block, meta = directory.name, parse_meta(directory)
     for entry in meta.files:
         try:
             size = (directory / entry.path).stat().st_size

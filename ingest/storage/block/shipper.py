@@ -81,13 +81,6 @@ def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callabl
     return UploadStats(objects_put + 1, bytes_put, len(files) - objects_put)
 
 
-def block_keys(bucket: Bucket, prefix: str, block_id: str) -> list[str]:
-    """Return the keys of a block's objects, according to its metadata. Raises BucketError or BlockIncompleteError."""
-    meta_key = block_key(prefix, block_id, META_NAME)
-    files = _listed_files(_parse_meta(bucket.get(meta_key), meta_key), block_id)
-    return [*(block_key(prefix, block_id, file.path) for file in files), meta_key]
-
-
 def _meta_in_bucket(bucket: Bucket, key: str) -> Meta | None:
     try:
         return _parse_meta(bucket.get(key), key)

@@ -26,7 +26,6 @@ from ingest.reading.samples import execute_sample_read
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.reader import Block
-from ingest.storage.block.shipper import block_keys
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import SampleBlock, write_samples
@@ -89,7 +88,7 @@ class Metrics(Scene):
         for ref in OrmMetrics().blocks("team-a", *EVER):
             folder = self.folder / "read" / ref.part_id
             folder.mkdir(parents=True, exist_ok=True)
-            for key in block_keys(self.bucket, ref.prefix, ref.part_id):
+            for key in self.bucket.list(f"{ref.prefix}/{ref.part_id}/"):
                 self.bucket.download(key, folder / key.rpartition("/")[2])
             found.append(Block.open(folder))
         return found

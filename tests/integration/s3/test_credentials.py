@@ -27,12 +27,12 @@ SHIP_AND_READ = """
 import sys, pathlib, django
 django.setup()
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.storage.block.shipper import block_keys, ship_block
+from ingest.storage.block.shipper import ship_block
 block, copy = map(pathlib.Path, sys.argv[1:])
 bucket = blocks_bucket()
 for _ in range(2):
     print(ship_block(block, bucket, "tenant", lambda meta: None).objects_put)
-for key in block_keys(bucket, "tenant", block.name):
+for key in (f"tenant/{block.name}/{file.name}" for file in block.iterdir()):
     bucket.download(key, copy / key.rpartition("/")[2])
 """
 

@@ -6,7 +6,10 @@ import os
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import pytest
 
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
 from ingest.profiles.record.record import decode_stack_profile
@@ -14,6 +17,7 @@ from ingest.reading.executor import execute_read
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity, write_block
+from ingest.storage.files.errors import BucketError, ObjectNotFoundError
 from ingest.storage.head.head import Head
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.pushes import Group, push, samples
@@ -86,3 +90,77 @@ def test_a_block_that_cannot_be_opened_is_named_and_the_others_are_read(tmp_path
     reply = execute_read(request, cache.each(refs, damaged), damaged)
     assert [digest.part_id for digest in reply.digests] == [refs[0].part_id, refs[2].part_id]
     assert [note.split(" ")[0] for note in reply.damaged] == [refs[1].part_id]
+
+
+def readable(blocks) -> list[str]:
+    reply = execute_read(ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 100), blocks)
+    return [digest.part_id for digest in reply.digests]
+
+
+def test_another_query_does_not_evict_a_block_that_is_being_read(tmp_path: Path) -> None:
+    bucket = MemoryBucket()
+    first, *others = (uploaded(tmp_path / "written", bucket, number) for number in range(3))
+    cache = BlockCache(bucket, None, tmp_path / "copies", max_cache_bytes=1)
+    for block in cache.each([first], []):
+        assert readable(cache.each(others[:1], []))
+        assert (block.directory / "meta.json").exists()
+        assert readable([block]) == [first.part_id]
+    readable(cache.each(others, []))
+    assert os.listdir(tmp_path / "copies") == [others[-1].part_id]
+
+
+def test_a_block_that_is_evicted_as_damaged_during_a_read_can_be_read_again(tmp_path: Path) -> None:
+    bucket = MemoryBucket()
+    ref = uploaded(tmp_path / "written", bucket, 1)
+    cache = BlockCache(bucket, None, tmp_path / "copies", 1 << 30)
+    for block in cache.each([ref], []):
+        cache.evict(block.part_id)
+    assert readable(cache.each([ref], [])) == [ref.part_id]
+
+
+def test_the_least_recently_read_block_is_evicted(tmp_path: Path) -> None:
+    bucket = MemoryBucket()
+    popular, rare, new = (uploaded(tmp_path / "written", bucket, number) for number in range(3))
+    read_bytes = sum(len(bucket.get(f"team-a/{popular.part_id}/{name}")) for name in ("meta.json", "series.parquet"))
+    cache = BlockCache(bucket, None, tmp_path / "copies", 5 * read_bytes // 2)
+    readable(cache.each([popular, rare, popular, new], []))
+    assert sorted(os.listdir(tmp_path / "copies")) == [popular.part_id, new.part_id]
+
+
+def test_a_download_does_not_delay_the_reads_of_cached_blocks(tmp_path: Path, monkeypatch) -> None:
+    bucket = MemoryBucket()
+    cached, new = (uploaded(tmp_path / "written", bucket, number) for number in range(2))
+    cache = BlockCache(bucket, None, tmp_path / "copies", 1 << 30)
+    readable(cache.each([cached], []))
+    download, meanwhile = bucket.download, set()
+
+    def slow_download(*arguments):
+        meanwhile.update(other_thread.submit(readable, cache.each([cached], [])).result(timeout=10))
+        download(*arguments)
+
+    monkeypatch.setattr(bucket, "download", slow_download)
+    with ThreadPoolExecutor(1) as other_thread:
+        assert readable(cache.each([new], [])) == [new.part_id]
+    assert meanwhile == {cached.part_id}
+
+
+@pytest.mark.parametrize(
+    "error", [BucketError("timeout", transient=True), OSError("disk full"), ObjectNotFoundError("key")]
+)
+def test_files_are_downloaded_on_demand_and_only_a_missing_one_is_damage(tmp_path: Path, monkeypatch, error) -> None:
+    bucket = MemoryBucket()
+    ref = uploaded(tmp_path / "written", bucket, 1)
+    cache, unreachable = BlockCache(bucket, None, tmp_path / "copies", 1 << 30), set()
+    [digest] = execute_read(ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 100), cache.each([ref], [])).digests
+    assert sorted(os.listdir(tmp_path / "copies" / ref.part_id)) == ["meta.json", "series.parquet"]
+    merge = ReadRequest(ReadOp.MERGE, "team-a", "[]", 0, 100, parts=[PartSelection(ref.part_id, digest.fingerprint)])
+
+    def fail(_key, target):
+        target.write_bytes(b"PAR1")
+        raise error
+
+    with monkeypatch.context() as failing:
+        failing.setattr(bucket, "download", fail)
+        assert execute_read(merge, cache.each([ref], [], unreachable)).damaged
+    assert bool(unreachable) != isinstance(error, ObjectNotFoundError)
+    assert execute_read(merge, cache.each([ref], [])).rows == 1

@@ -1,0 +1,89 @@
+"""Local copies of the files of blocks in a remote bucket."""
+
+from __future__ import annotations
+
+import shutil
+import threading
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ingest.reading.messages import BlockRef
+from ingest.storage.block.shipper import block_key
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
+
+
+@dataclass(slots=True)
+class BlockCopy:
+    """The state of one block's folder."""
+
+    sizes: dict[str, int] = field(default_factory=dict)  #: bytes of each complete file, by name
+    readers: int = 0
+    failed_downloads: int = 0  #: those that say nothing about the block: the bucket or the local disk failed
+    downloading: threading.Lock = field(default_factory=threading.Lock)
+
+
+class BlockCopies:
+    """A size-bounded folder with LRU eviction. Thread-safe. Blocks that are being read stay, even beyond the limit."""
+
+    def __init__(self, bucket: Bucket, folder: Path, max_bytes: int) -> None:
+        self._bucket, self.folder, self._max_bytes = bucket, folder, max_bytes
+        self._copies: OrderedDict[str, BlockCopy] = OrderedDict()
+        self._size_bytes = 0
+        self._lock = threading.Lock()
+        shutil.rmtree(folder, ignore_errors=True)  # a crash may have left incomplete files
+        folder.mkdir(parents=True, exist_ok=True)
+
+    @contextmanager
+    def pinned(self, part_id: str) -> Iterator[BlockCopy]:
+        """Mark a block as the most recently used, and protect its files from eviction."""
+        with self._lock:
+            copy = self._copies.setdefault(part_id, BlockCopy())
+            self._copies.move_to_end(part_id)
+            copy.readers += 1
+        try:
+            yield copy
+        finally:
+            with self._lock:
+                copy.readers -= 1
+                if not copy.sizes:
+                    self._remove_if_unused(part_id)
+
+    def fetch(self, ref: BlockRef, name: str) -> None:
+        """Download one file of a block, unless it is already here. Raises StorageError or OSError."""
+        with self.pinned(ref.part_id) as copy:
+            if name in copy.sizes:
+                return
+            with copy.downloading:
+                if name not in copy.sizes:
+                    self._download(ref, name, copy)
+
+    def remove(self, part_id: str) -> None:
+        """Delete a block's files, unless another query is reading them."""
+        with self._lock:
+            self._remove_if_unused(part_id)
+
+    def _download(self, ref: BlockRef, name: str, copy: BlockCopy) -> None:
+        path = self.folder / ref.part_id / name
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            self._bucket.download(block_key(ref.prefix, ref.part_id, name), path)
+        except (StorageError, OSError) as error:
+            copy.failed_downloads += not isinstance(error, ObjectNotFoundError)
+            path.unlink(missing_ok=True)
+            raise
+        with self._lock:
+            copy.sizes[name] = path.stat().st_size
+            self._size_bytes += copy.sizes[name]
+            for part_id in list(self._copies):
+                if self._size_bytes <= self._max_bytes:
+                    break
+                self._remove_if_unused(part_id)
+
+    def _remove_if_unused(self, part_id: str) -> None:
+        if part_id in self._copies and not self._copies[part_id].readers:
+            self._size_bytes -= sum(self._copies.pop(part_id).sizes.values())
+            shutil.rmtree(self.folder / part_id, ignore_errors=True)
