@@ -6,7 +6,8 @@ import marshal
 import re
 import struct
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.symbols import CodeInfo, HashedStack, SymbolTable, is_profiler_frame
@@ -80,6 +81,10 @@ class SamplerEvent(NamedTuple):
     name: str  #: from the latest NAME event
 
 
+#: Like ``SamplerEvent._make``, but runs no Python code.
+_new_event: Callable[[Iterable[Any]], SamplerEvent] = partial(tuple.__new__, SamplerEvent)
+
+
 class Interval:
     """The events between two readings of all threads' clocks."""
 
@@ -117,7 +122,7 @@ class EventDecoder:
     def _decode(self, log: bytes) -> list[Interval]:
         complete, position = [], 0
         while position < len(log):
-            if run := _COUNTED_RUN.match(log, position):
+            if CALL <= log[position] <= METER and (run := _COUNTED_RUN.match(log, position)):
                 self._add_counted(HEADER.iter_unpack(run[0]))
                 position = run.end()
                 continue
@@ -175,20 +180,25 @@ class EventDecoder:
 
     def _add_event(self, header: Header, payload: bytes) -> None:
         kind, thread, span = header[KIND], header[THREAD], NO_SPAN
+        if kind == WALL_AGAIN:
+            self._repeat_wall_sample(header)
+            return
         if header[HAS_SPAN]:
             span, payload = payload[: len(NO_SPAN)], payload[len(NO_SPAN) :]
-        event = SamplerEvent._make((*header, span, self._symbols.stack(payload) if payload else _NO_STACK, self._name))
+        event = _new_event((*header, span, self._symbols.stack(payload) if payload else _NO_STACK, self._name))
         if kind == WALL:
             self._last_wall[thread] = event
             self._running_calls.add(event.call)
-        elif kind == WALL_AGAIN:
-            if (last := self._last_wall.get(thread)) is None:  # it was in the previous log
-                return
-            call = last.call if last.call in self._running_calls else 0
-            event = last._replace(call=call, value=event.value, weight=event.weight, reference=event.reference)
         elif kind == CPU_TIME and event.detail:
             self._last_wall.pop(thread, None)
         self.current.events.append(event)
+
+    def _repeat_wall_sample(self, header: Header) -> None:
+        if (last := self._last_wall.get(header[THREAD])) is not None:  # or else it was in the previous log
+            fields = list(last)
+            fields[CALL_ID] = last.call if last.call in self._running_calls else 0
+            fields[VALUE : REFERENCE + 1] = header[VALUE:]
+            self.current.events.append(_new_event(fields))
 
 
 def _without_profiler(stack: Stack) -> Stack:

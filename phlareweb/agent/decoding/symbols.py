@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.line_tables import line_at
@@ -79,9 +80,14 @@ class SymbolTable(dict[int, Frame | None]):
         if not function:
             return frame_in(self._definitions[offset][0], 0) if offset else TRUNCATED
         code = self.functions[function]
-        line = line_at(code.line_table, code.first_line, offset)
+        frame = _frame_at(code.name, code.file, code.line_table, code.first_line, offset)
         if code.flags & _CO_COROUTINE:
             self._in_coroutines.add(location)
         if code.template and (template := self._definitions[code.template])[1] == code.file:
-            return frame_in(template[0], line)
-        return code.name or "[unknown]", code.file, line
+            return frame_in(template[0], frame[2])
+        return frame
+
+
+@lru_cache(maxsize=16_384)  # workers run the same code, and each log lists its functions again after a reset
+def _frame_at(name: str, file: str, line_table: bytes, first_line: int, offset: int) -> Frame:
+    return name or "[unknown]", file, line_at(line_table, first_line, offset)

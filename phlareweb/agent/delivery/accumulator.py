@@ -56,8 +56,9 @@ def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[L
 def add_samples(total: Samples, samples: Samples) -> None:
     """Add ``samples`` to ``total`` in place."""
     for key, values in samples.items():
-        known = total.setdefault(key, [0] * len(values))  # one lookup, because hashing a stack is slow
-        known[:] = map(add, known, values)
+        known = total.setdefault(key, copy := values.copy())  # one lookup, because hashing a stack is slow
+        if known is not copy:
+            known[:] = map(add, known, values)
 
 
 def truncate(samples: Samples, limit: int) -> Samples:

@@ -1,19 +1,33 @@
-"""Encodes pprof profiles and push requests without the protobuf package, which the profiled program may not have."""
+"""Encodes pprof profiles and push requests without the protobuf package, which the profiled program may not have.
+
+One uploader encodes the profiles of all workers, so tables are built as a whole, mostly by built-in functions.
+"""
 
 from __future__ import annotations
 
 import gzip
-from collections.abc import Collection, Iterable, Mapping
-from functools import cache, lru_cache
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from functools import lru_cache
+from itertools import chain, count, repeat
+from operator import itemgetter
+from typing import TypeVar
 
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING, installed_package
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ValueType
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, Samples, Stack
+
+_Key = TypeVar("_Key", bound=Hashable)
+_Function = tuple[str, str, str]  #: name, system name, file
+#: The id of each entry of a table, as a varint.
+_Ids = dict[_Key, bytes]
 
 _UINT64_MASK = (1 << 64) - 1
-# The tags of the most frequent messages, with a placeholder for each value. Generic encoding takes twice as long.
+#: Level 6 takes almost twice as long, and saves 4 % of the size.
+_GZIP_LEVEL = 2
+# Messages with a placeholder for each value.
+_PAIR = b"\x08%b\x10%b"  #: a value type, a label or a line
 _FUNCTION = b"\x08%b\x10%b\x18%b\x20%b"  #: id, name, system name, file
-_LINE = b"\x08%b\x10%b"  #: function, line
 _LOCATION = b"\x08%b%b\x22%c%b"  #: id, mapping field, size of the line, line
+_SAMPLE = b"\x0a%b%b\x12%b%b%b"  #: size and ids of the locations, size and values, label fields
 _IN_FIRST_MAPPING = b"\x10\x01"
 
 
@@ -24,82 +38,105 @@ def encode_pprof(
 
     The locations of the installed ``packages`` are marked as application code.
     """
-    strings = {"": 0}
-    functions: dict[tuple[str, str, str], bytes] = {}
-    locations: dict[Frame, bytes] = {}  # the id of each, as a varint
-    parts = []
+    schema, samples = profile.schema, profile.samples
+    stacks, label_sets = dict.fromkeys(map(itemgetter(0), samples)), dict.fromkeys(map(itemgetter(1), samples))
+    locations = _numbered(chain.from_iterable(stacks), first=1)
+    system_name_of = (system_names or {}).get
+    function_of_location = [(frame[0], system_name_of(frame, ""), frame[1]) for frame in locations]
+    functions = _numbered(function_of_location, first=1)
+    own_files = {file for _, _, file in functions if installed_package(file) in packages} if packages else set()
+    pairs = dict.fromkeys(chain(schema.sample_types, [schema.period_type], *label_sets))
+    strings = _numbered(chain([""], *functions, *pairs, [APPLICATION_MAPPING] if own_files else ()), first=0)
+    encoded_pairs = {pair: _PAIR % (strings[pair[0]], strings[pair[1]]) for pair in pairs}
 
-    def string(text: str) -> int:
-        return strings.setdefault(text, len(strings))
-
-    @cache
-    def value_type(pair: ValueType) -> bytes:
-        return _integers(string(pair[0]), string(pair[1]))
-
-    @cache
-    def add_mapping() -> bytes:
+    parts = _fields(1, map(encoded_pairs.__getitem__, schema.sample_types))
+    parts += _fields(2, _samples(samples, stacks, locations, label_sets, encoded_pairs))
+    if own_files:
         # The flags say that functions, files and lines are known, so that no tool looks for a binary.
-        parts.append(_bytes(3, _integers(1, 0, 0, 0, string(APPLICATION_MAPPING), 0, True, True, True)))
-        return _IN_FIRST_MAPPING
-
-    def add_location(frame: Frame) -> bytes:
-        name, file, line = frame
-        function = name, system_names.get(frame, "") if system_names else "", file
-        if function not in functions:
-            functions[function] = _varint(len(functions) + 1)
-            fields = functions[function], _varint(string(name)), _varint(string(function[1])), _varint(string(file))
-            parts.append(_bytes(5, _FUNCTION % fields))
-        location = locations[frame] = _varint(len(locations) + 1)
-        encoded_line = _LINE % (functions[function], _varint(line))
-        mapping = add_mapping() if packages and installed_package(file) in packages else b""
-        parts.append(_bytes(4, _LOCATION % (location, mapping, len(encoded_line), encoded_line)))
-        return location
-
-    @cache
-    def label_fields(labels: LabelPairs) -> bytes:
-        return b"".join([_bytes(3, value_type(pair)) for pair in labels])
-
-    schema = profile.schema
-    parts += [_bytes(1, value_type(pair)) for pair in schema.sample_types]
-    for (stack, labels), values in profile.samples.items():
-        sample = _bytes(1, b"".join([locations.get(frame) or add_location(frame) for frame in stack]))
-        sample += _bytes(2, b"".join(map(_varint, values)))
-        parts.append(_bytes(2, sample + label_fields(labels)))
-    parts.append(_integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9))
-    parts.append(_bytes(11, value_type(schema.period_type)) + _integers(schema.period, first_field=12))
-    parts += [_text(6, text) for text in strings]
-    return gzip.compress(b"".join(parts), compresslevel=6, mtime=0)
+        parts += _fields(3, [b"\x08\x01\x28%b\x38\x01\x40\x01\x48\x01" % strings[APPLICATION_MAPPING]])
+    parts += _fields(4, _locations(locations, map(functions.__getitem__, function_of_location), own_files))
+    parts += _fields(5, _functions(functions, strings))
+    parts += _fields(6, map(_encoded, strings))
+    parts += _integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9)
+    parts += _fields(11, [encoded_pairs[schema.period_type]])
+    parts += _integers(schema.period, first_field=12)
+    return gzip.compress(parts, _GZIP_LEVEL, mtime=0)
 
 
 def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> bytes:
-    """Encode pprof profiles with their series labels as a ``push.v1.PushRequest``."""
-    parts = []
-    for labels, pprof in series:
-        encoded = b"".join([_bytes(1, _text(1, name) + _text(2, value)) for name, value in labels.items()])
-        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, pprof))))
-    return b"".join(parts)
+    """Encode pprof profiles with their series labels as a ``push.v1.PushRequest``.
+
+    Concatenated requests are a request too.
+    """
+    encoded = (_fields(1, map(_label, labels.items())) + _fields(2, [_fields(1, [pprof])]) for labels, pprof in series)
+    return _fields(1, encoded)
 
 
-def _integers(*values: int, first_field: int = 1) -> bytes:
+def _numbered(keys: Iterable[_Key], first: int) -> _Ids[_Key]:
+    """Number the distinct keys in the order of their first appearance."""
+    return dict(zip(dict.fromkeys(keys), map(_small_varint, count(first)), strict=False))
+
+
+def _samples(
+    samples: Samples,
+    stacks: Iterable[Stack],
+    locations: _Ids[Frame],
+    label_sets: Iterable[LabelPairs],
+    encoded_pairs: Mapping[tuple[str, str], bytes],
+) -> Iterator[bytes]:
+    label_field = {pair: b"\x1a%c%b" % (len(encoded), encoded) for pair, encoded in encoded_pairs.items()}.__getitem__
+    label_fields = {labels: b"".join(map(label_field, labels)) for labels in label_sets}
+    location_ids = {stack: b"".join(map(locations.__getitem__, stack)) for stack in stacks}
+    for (stack, labels), values in samples.items():
+        ids, packed = location_ids[stack], b"".join(map(_varint, values))
+        yield _SAMPLE % (_small_varint(len(ids)), ids, _small_varint(len(packed)), packed, label_fields[labels])
+
+
+def _locations(locations: _Ids[Frame], function_ids: Iterable[bytes], own_files: Collection[str]) -> list[bytes]:
+    lines = map(_PAIR.__mod__, zip(function_ids, map(_small_varint, map(itemgetter(2), locations)), strict=True))
+    return [
+        _LOCATION % (location, _IN_FIRST_MAPPING if frame[1] in own_files else b"", len(line), line)
+        for (frame, location), line in zip(locations.items(), lines, strict=True)
+    ]
+
+
+def _functions(functions: _Ids[_Function], strings: _Ids[str]) -> list[bytes]:
+    return [
+        _FUNCTION % (function, strings[name], strings[system_name], strings[file])
+        for (name, system_name, file), function in functions.items()
+    ]
+
+
+@lru_cache(maxsize=4096)  # each upload of a process has the same labels
+def _label(pair: tuple[str, str]) -> bytes:
+    return _fields(1, [_encoded(pair[0])]) + _fields(2, [_encoded(pair[1])])
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode("utf-8", "backslashreplace")  # a file name may contain surrogates
+
+
+def _fields(field: int, contents: Iterable[bytes]) -> bytes:
+    """Encode each of ``contents`` as a length-delimited field."""
+    contents = list(contents)
+    sizes = map(_small_varint, map(len, contents))
+    return b"".join(chain.from_iterable(zip(repeat(_small_varint(field << 3 | 2)), sizes, contents)))
+
+
+def _integers(*values: int, first_field: int) -> bytes:
     """Encode consecutive integer fields."""
     return b"".join([_varint(field << 3) + _varint(value) for field, value in enumerate(values, first_field) if value])
 
 
-@lru_cache(maxsize=4096)  # the profiles of a program share most names
-def _text(field: int, text: str) -> bytes:
-    return _bytes(field, text.encode(errors="backslashreplace"))  # a file name may contain surrogates
-
-
-def _bytes(field: int, data: bytes) -> bytes:
-    return _varint(field << 3 | 2) + _varint(len(data)) + data
-
-
-@lru_cache(maxsize=4096)  # tags, sizes and ids repeat
 def _varint(value: int) -> bytes:
     value &= _UINT64_MASK
-    encoded = bytearray()
+    encoded = []
     while value > 0x7F:
         encoded.append(value & 0x7F | 0x80)
         value >>= 7
     encoded.append(value)
     return bytes(encoded)
+
+
+#: For tags, sizes, ids and lines, which repeat. Sample values would evict them.
+_small_varint = lru_cache(maxsize=8192)(_varint)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 
 from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.agent.delivery.packages import APPLICATION_MAPPING
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
 
@@ -32,3 +33,17 @@ def test_protobuf_reads_what_was_encoded() -> None:
     types = [(strings[one.type], strings[one.unit]) for one in (*profile.sample_type, profile.period_type)]
     assert types == [*schema.sample_types, schema.period_type]
     assert (profile.time_nanos, profile.duration_nanos, profile.period) == (10**18, 5, 10**7)
+
+
+def test_system_names_tell_functions_apart_and_only_the_application_has_a_mapping() -> None:
+    own, library = "/env/site-packages/shop/cart.py", "/env/site-packages/django/db.py"
+    stack = (("execute", library, 9), ("total", own, 70), ("total", own, 3))
+    sent = ProcessProfile(ProfileSchema("sql", (("queries", "count"),)), 1, 2, {(stack, ()): [1]})
+
+    profile = profile_pb2.Profile.FromString(gzip.decompress(encode_pprof(sent, {stack[1]: "source:1"}, ["shop"])))
+
+    strings, [mapping] = profile.string_table, profile.mapping
+    functions = [(strings[one.name], strings[one.system_name]) for one in profile.function]
+    assert functions == [("execute", ""), ("total", "source:1"), ("total", "")]
+    assert [one.mapping_id for one in profile.location] == [0, mapping.id, mapping.id]
+    assert (strings[mapping.filename], mapping.has_functions) == (APPLICATION_MAPPING, True)
