@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -12,15 +13,17 @@ from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, unix_offset_ns
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.agent.delivery.push_client import PushClient
+from phlareweb.agent.delivery.push_client import PushClient, public_url
 from phlareweb.agent.delivery.reporter import Reporter
-from phlareweb.agent.delivery.source_text import SourceReader
+from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
 from phlareweb.agent.delivery.upload_queue import UploadQueue
 
 #: Half of the server's default limit for one profile.
 _MAX_SAMPLES = 50_000
 #: The minimum time between two reads of the event logs. Decoding is cheaper in larger batches.
 _READ_SECONDS = 0.9
+#: Below the default body limit of nginx, and small enough for the server's deadline. That is about 20 web workers.
+_MAX_REQUEST_BYTES = 1_000_000
 
 
 @dataclass(slots=True)
@@ -76,7 +79,7 @@ class Outbox:
         self._processes.remove(process)
 
     def upload(self, only_due: bool) -> None:
-        """Measure the memory of the running processes, and queue one request per destination."""
+        """Measure the memory of the running processes, and queue the requests for each destination."""
         now = time.monotonic()
         for destination, window in self._windows.items():
             if only_due and not (now >= window.due if window.due else window.profiles):
@@ -87,8 +90,10 @@ class Outbox:
                 if process.log is not None:
                     self.add(process, process.log.take(is_flush=not only_due))
             self._add_gauges(running)
-            if window.profiles:
-                self.queues[destination].put(self._push_request(window))
+            for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
+                if not self.queues[destination].put(request):
+                    url = public_url(destination.url)
+                    self._reporter.notice(f"the queue of uploads to {url} is full: the oldest profiles are dropped")
             on_schedule = window.due <= now < window.due + destination.upload_seconds
             self._windows[destination] = _Window((window.due if on_schedule else now) + destination.upload_seconds)
 
@@ -108,16 +113,32 @@ class Outbox:
                 window.profiles.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
                 window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda one: one.source)
 
-    def _push_request(self, window: _Window) -> bytes:
+    def _push_requests(self, window: _Window) -> Iterator[bytes]:
+        """Yield one request per process. Its calls and their costs must be stored or dropped together."""
         offset_ns = unix_offset_ns()
         series = aligned([(labels, one.profile.shifted(offset_ns)) for (labels, _), one in window.profiles.items()])
         names = self._sources.system_names([(profile, window.senders[labels].source) for labels, profile in series])
-        encoded = []
+        by_process: defaultdict[LabelPairs, list[tuple[ProcessProfile, SystemNames]]] = defaultdict(list)
         for (labels, profile), system_names in zip(series, names, strict=True):
-            sender = window.senders[labels].message
-            all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
-            encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
-        return encode_push_request(encoded)
+            by_process[labels].append((profile, system_names))
+        for labels, profiles in by_process.items():
+            sender, encoded = window.senders[labels].message, []
+            for profile, system_names in profiles:
+                all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
+                encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
+            yield encode_push_request(encoded)
+
+
+def _batched(requests: Iterable[bytes], max_bytes: int) -> Iterator[bytes]:
+    """Concatenate consecutive push requests up to ``max_bytes``. A larger request is yielded alone."""
+    batch = bytearray()
+    for request in requests:
+        if batch and len(batch) + len(request) > max_bytes:
+            yield bytes(batch)
+            batch.clear()
+        batch += request
+    if batch:
+        yield bytes(batch)
 
 
 def _unused(labels: Iterable[tuple[str, str]], profile: ProcessProfile) -> dict[str, str]:

@@ -27,7 +27,7 @@ from phlareweb.agent.delivery.source_files import Excerpt, SourceFile, SourceReq
 HOT_SHARE = 0.01
 #: The limit for all source text in one profile.
 MAX_TEXT_BYTES = 32 * 1024
-#: An upload waits at most this long for source files, and is then sent without text.
+#: An upload waits at most this long for the source files of one profile. The remaining profiles then get no text.
 _READ_SECONDS = 0.25
 _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d")
 
@@ -93,16 +93,18 @@ class SourceReader:
         The values are empty if the source files were not read in time.
         """
         found: list[SystemNames] = [{} for _ in profiles]
-        read = cache(self._read)
+        wanted = {index: one for index, one in enumerate(profiles) if one[1].loaded_after_ns}
+        read, progress = cache(self._read), threading.Semaphore(0)
 
         def fill() -> None:
-            for index, (profile, request) in enumerate(profiles):
-                if request.loaded_after_ns:
-                    with suppress(Exception):  # a traceback would go to the program's stderr
-                        found[index] = system_names(profile, partial(read, request), request.packages)
+            for index, (profile, request) in wanted.items():
+                with suppress(Exception):  # a traceback would go to the program's stderr
+                    found[index] = system_names(profile, partial(read, request), request.packages)
+                progress.release()
 
-        if any(request.loaded_after_ns for _, request in profiles) and not (self._thread and self._thread.is_alive()):
+        if wanted and not (self._thread and self._thread.is_alive()):
             self._thread = threading.Thread(target=fill, daemon=True)
             self._thread.start()
-            self._thread.join(_READ_SECONDS)
+            if all(progress.acquire(timeout=_READ_SECONDS) for _ in wanted):
+                self._thread.join()
         return list(found)

@@ -44,14 +44,16 @@ class UploadQueue:
         self.dropped = 0  #: requests that were rejected or evicted
         threading.Thread(target=self._run, daemon=True).start()
 
-    def put(self, body: bytes) -> None:
-        """Queue a request. If the sender thread is waiting to retry, wake it up."""
+    def put(self, body: bytes) -> bool:
+        """Queue a request, and wake the sender thread if it is waiting to retry. Return False if any was dropped."""
         with self._changed:
+            dropped_before = self.dropped
             self._requests.append(_Request(body))
             while len(self._requests) > MAX_REQUESTS or sum(len(one.body) for one in self._requests) > MAX_BYTES:
                 self._requests.popleft()
                 self.dropped += 1
             self._changed.notify_all()
+            return self.dropped == dropped_before
 
     @property
     def is_complete(self) -> bool:

@@ -33,12 +33,13 @@ class ReceivedSample:
 
 
 class ProfileReceiver(ThreadingHTTPServer):
-    """Accepts every push."""
+    """Accepts every push up to ``max_body_bytes``."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _PushHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.samples: list[ReceivedSample] = []
+        self.max_body_bytes = sys.maxsize  #: a larger request gets 413, as from a proxy
 
     def phlare_run(self, *options: str) -> list[str]:
         """Return the ``phlare run`` arguments to put before a command to profile it."""
@@ -76,7 +77,11 @@ class _PushHandler(BaseHTTPRequestHandler):
     server: ProfileReceiver
 
     def do_POST(self) -> None:
-        request = push_pb2.PushRequest.FromString(_plain(self.rfile.read(int(self.headers["Content-Length"]))))
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        if len(body) > self.server.max_body_bytes:
+            self.send_error(413)
+            return
+        request = push_pb2.PushRequest.FromString(_plain(body))
         self.server.samples += [
             sample
             for series in request.series

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import sys
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -109,6 +110,27 @@ os.write(finish, b"xxx")
         samples = [one for one in receiver.select(sample_type) if one.time_ns >= began_ns]
         snapshot = [one for one in samples if one.time_ns == min(one.time_ns for one in samples)]
         assert sum(one.value for one in snapshot) == pytest.approx(expected, rel=0.1), sample_type
+
+
+def test_the_uploads_of_many_workers_pass_the_default_body_limit_of_nginx(receiver: ProfileReceiver) -> None:
+    receiver.max_body_bytes = 1 << 20
+    code = """
+(ready, notify), (end, finish) = os.pipe(), os.pipe()
+work("start"); agent.flush()
+for worker in range(16):
+    if os.fork() == 0:
+        for _ in range(200):
+            with agent.call(os.urandom(250).hex()): pass
+        os.write(notify, b"x"); os.read(end, 1); os._exit(0)
+    os.read(ready, 1)
+os.write(finish, b"x" * 16)
+for worker in range(16): os.wait()
+assert agent.flush()
+"""
+    done = receiver.profile(python(code), PHLARE_AGENT_UPLOAD_SECONDS="300")
+
+    assert notices(done.stderr) == []
+    assert Counter(one.labels["process"] for one in receiver.select("calls")) == {str(1 + n): 200 for n in range(16)}
 
 
 def test_resident_memory_needs_no_option(receiver: ProfileReceiver) -> None:

@@ -127,8 +127,8 @@ def test_the_oldest_requests_are_dropped_while_the_server_is_unavailable() -> No
         stored.append(int(body))
 
     queue = UploadQueue(push, lambda _: None)
-    for number in range(MAX_REQUESTS + 5):
-        queue.put(str(number).encode())
+    fitted = [queue.put(str(number).encode()) for number in range(MAX_REQUESTS + 5)]
+    assert fitted == [True] * MAX_REQUESTS + [False] * 5
     assert str(queue.flush(60)) == "Connection refused"
     is_up.set()
 

@@ -207,6 +207,16 @@ def test_a_blocked_file_system_does_not_hold_up_uploads() -> None:
         released.set()
 
 
+def test_the_last_of_many_workers_gets_its_text_too() -> None:
+    def read(_request: SourceRequest, _path: str) -> SourceFile:
+        time.sleep(0.01)  # all files together take longer than the timeout
+        return SourceFile(SHOP)
+
+    workers = [(profile_of({(("price", f"/{number}.py", 12),): 1}), own_request(1)) for number in range(50)]
+
+    assert [len(names) for names in SourceReader(read).system_names(workers)] == [1] * 50
+
+
 def test_a_process_started_before_it_imported_this_module() -> None:
     now_ns = time.time_ns()
     assert now_ns - 86_400 * 10**9 < program_start_ns(os.getpid()) < now_ns
