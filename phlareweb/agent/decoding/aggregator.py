@@ -23,7 +23,7 @@ from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.wall_time import most_specific
-from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
@@ -81,6 +81,8 @@ class EventAggregator:
         A short program has freed its data when it exits. If the log is shorter than ``min_lifetime_ns``, the peak is
         therefore reported as the memory in use.
         """
+        # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
+        self._add_cpu_profile(self._cpu.take_carried(self._calls.counted))
         profiles, self._profiles = self._profiles, defaultdict(dict)
         profiles |= self._calls.take(profiles[schemas.WALL])
         profiles[schemas.STALLS] = self._stalls.take()
@@ -145,7 +147,9 @@ class EventAggregator:
             self._stalls.end_thread(thread)
 
     def _settle_cpu_time(self, is_last: bool) -> None:
-        samples = self._cpu.take(self._labeller.thread_names, is_last)
+        self._add_cpu_profile(self._cpu.take(self._labeller.thread_names, is_last))
+
+    def _add_cpu_profile(self, samples: Samples) -> None:
         if not self._settings.is_wall_clock:
             for key, values in samples.items():
                 add_sample(self._profiles[schemas.CPU], key, *values)

@@ -9,11 +9,11 @@ is divided among the samples that were taken while that meter was running.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, without_span
 from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
 
@@ -23,9 +23,6 @@ UNKNOWN_THREADS = 0
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
 MAX_UNSAMPLED_NS = 200_000_000
-#: The time of a route without samples is carried over for this many intervals of a second, and then reported with the
-#: route's next call. Otherwise a rare, cheap route would seem to cost nothing.
-_MAX_CARRIED_INTERVALS = 30
 #: A thread that has waited this long is less likely to be the caller than one that ran recently.
 _LONG_IDLE_NS = 1_000_000_000
 _UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
@@ -84,6 +81,14 @@ def divide(total: int, weights: Sequence[int]) -> list[int]:
     return shares
 
 
+def as_estimate(earlier: Samples) -> Samples:
+    """Return the weights of earlier samples, to represent work that has none. That work was not part of their spans."""
+    weights: Samples = {}
+    for (stack, labels), (weight, _) in earlier.items():
+        add_sample(weights, (stack, without_span(labels)), weight, 0)
+    return weights
+
+
 class _Account:
     """The unreported samples and CPU time of one thread, or of a pool of threads that share a name."""
 
@@ -91,7 +96,6 @@ class _Account:
         self.sampled: Samples = {}  #: weight and count
         self.previous: Samples = {}
         self.unreported_ns = 0
-        self.carried_intervals = 0
         self.total_ns = 0
         self.has_ended = False
 
@@ -103,18 +107,17 @@ class _Account:
         """
         is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
         if not self.unreported_ns or not (self.sampled or is_overdue or is_due):
-            self.carried_intervals += bool(self.unreported_ns)
             return
         sampled = self.sampled
         if not sampled and not is_overdue:
-            sampled = {key: [weight, 0] for key, (weight, _) in self.previous.items()}
+            sampled = as_estimate(self.previous)
         if not sampled:
             labels = with_defaults(meter, (("thread", name or "unnamed"),))
             sampled = {((NOT_SAMPLED,), labels) if name or meter else _UNATTRIBUTED_NATIVE: [1, 0]}
         shares = divide(self.unreported_ns, [weight for weight, _ in sampled.values()])
         for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
             add_sample(samples, key, share_ns, count)
-        self.previous, self.sampled, self.unreported_ns, self.carried_intervals = sampled, {}, 0, 0
+        self.previous, self.sampled, self.unreported_ns = sampled, {}, 0
 
 
 class CpuAttribution:
@@ -156,7 +159,6 @@ class CpuAttribution:
         samples: Samples = {}
         if (unknown := self._threads.pop((UNKNOWN_THREADS, ()), None)) is not None:
             unknown.settle(samples, None, is_due=True)
-        running = {meter for _, meter in self._threads if meter}
         for (thread, meter), account in list(self._threads.items()):
             if meter or (account.has_ended and account.total_ns < SHORT_THREAD_NS):
                 pool = self._pools[names.get(thread), meter]
@@ -168,6 +170,13 @@ class CpuAttribution:
             if meter or account.has_ended:
                 del self._threads[thread, meter]
         for (name, meter), pool in self._pools.items():
-            is_late = meter in running and pool.carried_intervals >= _MAX_CARRIED_INTERVALS
-            pool.settle(samples, name, is_last or is_late, meter)
+            pool.settle(samples, name, is_last, meter)
+        return samples
+
+    def take_carried(self, meters: Container[LabelPairs]) -> Samples:
+        """Return the time of these meters that :meth:`take` has carried over for lack of samples."""
+        samples: Samples = {}
+        for (name, meter), pool in self._pools.items():
+            if meter in meters:
+                pool.settle(samples, name, True, meter)
         return samples

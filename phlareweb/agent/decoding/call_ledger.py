@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import cache
 from operator import itemgetter
 from typing import Any
@@ -164,6 +164,11 @@ class CallLedger:
         for table in (self._ended, self._running, self._names, self._sampled, self._metered_ns):
             for call in finished.intersection(table):
                 del table[call]
+
+    @property
+    def counted(self) -> Container[LabelPairs]:
+        """All labels of the calls that were counted since the last :meth:`take`."""
+        return self._wall.durations
 
     def take(self, wall: Samples) -> SamplesBySchema:
         """Return the profiles of the calls since the last ``take``, and add their wall time to ``wall``."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS, divide
+from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS, as_estimate, divide
 from phlareweb.agent.decoding.events import SamplerEvent
-from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs, Samples
+from phlareweb.agent.delivery.profiles import LabelPairs, Samples
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
 from phlareweb.agent.waits import wait_rank
 
@@ -40,13 +40,9 @@ class WallAttribution:
             sampled = self.sampled[labels]
             explained_ns = self._explained_ns(labels, duration_ns, sum(weight for weight, _ in sampled.values()))
             if sampled:
-                previous = self._previous[labels] = {}
-                for (stack, pairs), (weight, _) in sampled.items():
-                    add_sample(
-                        previous, (stack, tuple([one for one in pairs if one[0] not in (TRACE_ID, SPAN_ID)])), weight, 0
-                    )
+                self._previous[labels] = sampled
             elif 0 < explained_ns < MAX_UNSAMPLED_NS:
-                sampled = self._previous.get(labels, {})
+                sampled = as_estimate(self._previous.get(labels, {}))
             shares = divide(explained_ns, [weight for weight, _ in sampled.values()])
             for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
                 add_sample(samples, key, share_ns, count)

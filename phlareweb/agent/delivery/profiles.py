@@ -43,6 +43,11 @@ class ProcessProfile(NamedTuple):
         return self._replace(start_ns=self.start_ns + offset_ns, end_ns=self.end_ns + offset_ns)
 
 
+def without_span(labels: LabelPairs) -> LabelPairs:
+    """Return the labels without the ids of a trace and a span."""
+    return tuple([pair for pair in labels if pair[0] not in (TRACE_ID, SPAN_ID)])
+
+
 def unix_offset_ns() -> int:
     """Return the current difference between Unix time and ``CLOCK_MONOTONIC``."""
     # Preemption between the two readings can only make a difference too small.

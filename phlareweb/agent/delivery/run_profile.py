@@ -11,7 +11,14 @@ from pathlib import Path
 
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, add_samples
 from phlareweb.agent.delivery.pprof import encode_pprof
-from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, ProcessProfile, ProfileSchema, Samples, unix_offset_ns
+from phlareweb.agent.delivery.profiles import (
+    SPAN_ID,
+    ProcessProfile,
+    ProfileSchema,
+    Samples,
+    unix_offset_ns,
+    without_span,
+)
 from phlareweb.agent.delivery.resident_memory import RESIDENT
 from phlareweb.host.user_folders import user_cache_folder
 
@@ -86,7 +93,7 @@ def _without_spans(profile: ProcessProfile) -> ProcessProfile:
         return profile
     merged: Samples = {}
     for (stack, labels), values in profile.samples.items():
-        add_samples(merged, {(stack, tuple([pair for pair in labels if pair[0] not in (TRACE_ID, SPAN_ID)])): values})
+        add_samples(merged, {(stack, without_span(labels)): values})
     return profile._replace(samples=merged)
 
 

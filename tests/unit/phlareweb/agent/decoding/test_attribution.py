@@ -83,14 +83,18 @@ def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() 
     assert (stack[0][0], dict(labels)["route"], values[0], others) == ("[not sampled]", "/ping", MS, [])
 
 
-def test_a_cheap_route_without_samples_is_reported_with_a_later_call() -> None:
-    cpu, reported = CpuAttribution(), {}
-    for interval in range(200):
-        if interval in (0, 20, 50, 60, 150):
-            cpu.add_time(1, MS, meter=(("route", "/ping"),))
-        if found := milliseconds(cpu.take(NAMES, is_last=False)):
-            reported[interval] = found
-    assert reported == {50: {"[not sampled]": 3}, 150: {"[not sampled]": 2}}
+def test_carried_time_of_a_route_follows_its_earlier_samples_but_not_their_spans() -> None:
+    cpu, cart, ping = CpuAttribution(), (("route", "/cart"),), (("route", "/ping"),)
+    stack = key("view")[0]
+    cpu.add_sample(1, (stack, (*cart, ("span_id", "1"))), 4, cart)
+    cpu.add_time(1, 5 * MS, meter=cart)
+    cpu.take(NAMES, is_last=False)
+    cpu.add_time(1, 2 * MS, meter=cart)
+    cpu.add_time(1, MS, meter=ping)
+
+    assert cpu.take(NAMES, is_last=False) == {}
+    assert cpu.take_carried([cart]) == {(stack, cart): [2 * MS, 0]}
+    assert milliseconds(cpu.take_carried([cart, ping])) == {"[not sampled]": 1}
 
 
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:

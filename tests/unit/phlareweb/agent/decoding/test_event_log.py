@@ -102,6 +102,20 @@ def by_route(profiles: list[ProcessProfile], *names: str) -> Counter[tuple[str, 
     return +totals
 
 
+def test_an_upload_has_the_cpu_time_of_its_calls_even_without_a_sample() -> None:
+    """Each of many workers serves a route rarely, so time that waited for the next sample would be missing."""
+    aggregator, uploads = EventAggregator(SETTINGS, Random(1).randbytes), []
+    aggregator.feed(b"".join(PREAMBLE))
+    for second in (1, 2, 3):
+        call = event(events.CALL, thread=1, call=second, call_labels=2, value=5 * MS, weight=second * MS)
+        aggregator.feed(call + event(events.INTERVAL, value=second * 10**9))
+        uploads.append(by_route(aggregator.take(), "process_cpu"))
+    aggregator.finish(100 * 10**9)
+
+    assert uploads == [{("process_cpu", "/cart"): second * MS} for second in (1, 2, 3)]
+    assert by_route(aggregator.take(), "process_cpu") == {}, "the server takes time without calls for a gap in counts"
+
+
 @quick
 @given(seeds)
 def test_totals_are_exact_and_have_the_final_route_wherever_uploads_fall(rng: Random) -> None:
