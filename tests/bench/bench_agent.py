@@ -215,14 +215,14 @@ def served(name: str, folder: Path, profiles_to: str, profiler: str) -> Iterator
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
         Server([], connection).load(PATHS["list"], 0)  # wait until its workers are running
         family = [one.pid for one in (parent, *parent.children(recursive=True))]
-        uploader = [_uploader_of(parent)] if profiler == PHLARE else []
+        uploader = [uploader_of(parent).pid] if profiler == PHLARE else []
         yield Server(family + uploader, connection)
 
 
-def _uploader_of(command: psutil.Process) -> int:
+def uploader_of(command: psutil.Process) -> psutil.Process:
     """Return the uploader of ``phlare run``, which is not a child of the command but has its id as an argument."""
     return next(
-        one.pid
+        one
         for one in psutil.process_iter(["cmdline"])
         if "uploader_main.py" in (line := " ".join(one.info["cmdline"] or ())) and f'"pid": {command.pid},' in line
     )

@@ -32,7 +32,7 @@ _ID = re.compile(rb"\x32(?:\x10[0-9a-f]{16}|\x20[0-9a-f]{32})")
 
 
 def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None:
-    """Save each upload of a gunicorn worker in ``folder``. Requests arrive at random, on routes of Zipf popularity."""
+    """Save each upload of a gunicorn worker in ``folder``."""
 
     class Sink(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -41,22 +41,33 @@ def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None
             self.end_headers()
 
     folder.mkdir(parents=True)
-    address, rng = f"127.0.0.1:{free_port()}", random.Random(1)
+    address = f"127.0.0.1:{free_port()}"
     with HTTPServer(("127.0.0.1", 0), Sink) as sink:
         threading.Thread(target=sink.serve_forever, daemon=True).start()
-        command = [phlare, "run", "--url", f"http://127.0.0.1:{sink.server_port}", "--", sys.executable, "-m"]
-        command += ["gunicorn", "--bind", address, "--threads=4", f"--pythonpath={Path(__file__).parent}", "store_app"]
+        command = [phlare, "run", "--url", f"http://127.0.0.1:{sink.server_port}", "--", *gunicorn_command(address)]
         environment = os.environ | {"TRACING": str(int(with_tracing)), "PHLARE_AGENT_SQL": "1"}
         with subprocess.Popen(command, cwd=folder, env=environment) as server:
             try:
-                with ThreadPoolExecutor(8) as clients:
-                    weights = [1 / (rank + 1) for rank in range(_ROUTES)]
-                    for route in rng.choices(range(_ROUTES), weights, k=seconds * _REQUESTS_PER_SECOND):
-                        clients.submit(_get, f"http://{address}/shelves/{route}/{rng.randrange(200)}/")
-                        time.sleep(rng.expovariate(_REQUESTS_PER_SECOND))
+                send_requests(address, seconds, _REQUESTS_PER_SECOND)
             finally:
                 server.terminate()
         sink.shutdown()
+
+
+def gunicorn_command(address: str) -> list[str]:
+    """Return the command that serves the application."""
+    options = ["--bind", address, "--threads=4", f"--pythonpath={Path(__file__).parent}"]
+    return [sys.executable, "-m", "gunicorn", *options, "store_app"]
+
+
+def send_requests(address: str, seconds: int, per_second: int) -> int:
+    """Send requests at random times, on routes of Zipf popularity. Return how many succeeded."""
+    rng, weights, responses = random.Random(1), [1 / (rank + 1) for rank in range(_ROUTES)], []
+    with ThreadPoolExecutor(8) as clients:
+        for route in rng.choices(range(_ROUTES), weights, k=seconds * per_second):
+            responses.append(clients.submit(_get, f"http://{address}/shelves/{route}/{rng.randrange(200)}/"))
+            time.sleep(rng.expovariate(per_second))
+    return sum(one.exception() is None for one in responses)
 
 
 def _get(url: str) -> None:
