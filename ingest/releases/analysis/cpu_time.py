@@ -29,6 +29,9 @@ LEAST_CHANGE: Final = 0.1
 #: The smallest decrease if a side has one instance. Two processes of the same code can differ by this much for their
 #: whole life. Smaller increases are still reported, because a missed regression costs more than a missed improvement.
 _LEAST_SINGLE_DECREASE: Final = 0.15
+#: With fewer calls on a side, one dear call (imports, a garbage collection) moves the mean by ``LEAST_CHANGE``. The
+#: handler's own change must then be as large as a common one.
+_LEAST_PRECISE_CALLS: Final = 10
 #: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
 #: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
 LEAST_COMMON_CHANGE: Final = 0.3
@@ -108,6 +111,7 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     is_large = signs * changes >= math.log1p(LEAST_COMMON_CHANGE)
     least += ~is_large * _unevenness(changes, (_MOST_UNEVEN - 1) * shared * signs.astype(np.float64))
     is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(LEAST_CHANGE / 2))
+    is_own &= is_large | (calls.min(axis=0) >= _LEAST_PRECISE_CALLS)
     is_widespread = is_large & _is_beyond_machine(signs, changes, cpu_ns[0]) & ~_is_contradicted(sides, changes)
     significant: I64 = signs * (is_own | is_widespread)
     return significant
