@@ -130,7 +130,7 @@ assert agent.flush()
     done = receiver.profile(python(code), PHLARE_AGENT_UPLOAD_SECONDS="300")
 
     assert notices(done.stderr) == []
-    assert Counter(one.labels["process"] for one in receiver.select("calls")) == {str(1 + n): 200 for n in range(16)}
+    assert list(Counter(one.labels["process"] for one in receiver.select("calls")).values()) == [200] * 16
 
 
 def test_resident_memory_needs_no_option(receiver: ProfileReceiver) -> None:

@@ -80,10 +80,11 @@ def generated_code():
     """The code is freed before its samples are decoded.
 
     The functions differ in size: the sampler cannot tell equal-sized code apart if all its addresses are reused.
+    They read the clock rarely, because an overloaded core tends to preempt a thread in that system call.
     """
     for size, name in enumerate(("größe", "计算", "𠮷"), 1):
         end = time.thread_time() + 0.1
-        source = f"def {name}():\n    while clock() < end:\n        sum(range(20000)){' + end' * size}\n{name}()"
+        source = f"def {name}():\n    while clock() < end:\n        sum(range(200000)){' + end' * size}\n{name}()"
         exec(source, {"clock": time.thread_time, "end": end})
         gc.collect()
 
