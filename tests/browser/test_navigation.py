@@ -142,5 +142,7 @@ def test_two_queries_over_one_range_have_an_unshaded_timeline(page: Page) -> Non
     loaded(page)
     chart = page.locator("#timeline canvas")
     expect(chart).to_have_attribute("aria-valuetext", re.compile(r"\d:\d"))
-    # A point without a line, because the profiles cover only the last 15 minutes.
-    assert chart.evaluate("(canvas) => canvas.getContext('2d').getImageData(canvas.width / 3, 25, 1, 1).data[3]") == 0
+    # A line can cross any one pixel, but shading covers the whole row.
+    row = "(canvas) => [...canvas.getContext('2d').getImageData(canvas.width / 3, 25, 40, 1).data]"
+    page.wait_for_function("() => new Promise(requestAnimationFrame)")  # the chart draws in the next frame
+    assert min(chart.evaluate(row)[3::4]) == 0
