@@ -24,7 +24,7 @@ from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.jit.warm_up import warm_up_core_once
-from ingest.wiring import administration, periodic, processes, queues, rules
+from ingest.wiring import operations, periodic, processes, queues, rules
 
 log = structlog.get_logger(__name__)
 
@@ -80,10 +80,10 @@ class IngesterStep(bootsteps.StartStopStep):
 
     def start(self, parent: Any) -> None:
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
-        self._process = administration.ingester_process()
-        self._pushes = administration.push_queues()
+        self._process = operations.ingester_process()
+        self._pushes = operations.push_queues()
         self._process.start(prepare=warm_up_core_once, settle=processes.freeze_loaded_objects)
-        self._tasks = administration.task_queue(parent.app.tasks)
+        self._tasks = operations.task_queue(parent.app.tasks)
         for queue in (*self._pushes, self._tasks):
             queue.start()
         warn_of_blocks()

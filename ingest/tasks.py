@@ -11,7 +11,7 @@ from celery import shared_task
 from ingest.adapters.alerting.receiver_records import TEST_TASK
 from ingest.adapters.cluster.redis_commands import CONTROL_TASK
 from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK, READ_TASK
-from ingest.wiring import administration, compaction, debuginfo, periodic, processes, receivers
+from ingest.wiring import compaction, debuginfo, operations, periodic, processes, receivers
 
 MAINTAIN_TASK = "ingest.maintain"
 TICK_TASK = "ingest.tick"
@@ -39,7 +39,7 @@ def maintain(flush: bool) -> None:
 @shared_task(name=CONTROL_TASK, ignore_result=True)
 def control(order_name: str, reply_to: str) -> None:
     """Execute an operator's command."""
-    administration.execute_command(order_name, reply_to)
+    operations.execute_command(order_name, reply_to)
 
 
 @shared_task(name=READ_BLOCKS_TASK, ignore_result=True)

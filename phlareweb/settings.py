@@ -277,7 +277,7 @@ CELERY_TIMEZONE = "UTC"
 #: The in-memory scheduler: intervals restart with the process, and there is no state file to go stale.
 CELERY_BEAT_SCHEDULER = "ingest.adapters.cluster.beat_scheduler:MonotonicScheduler"
 #: Tasks are given by name, because beat must not import them. Messages have no expiry time, since a worker's clock may
-#: differ; instead, workers skip runs that waited in the queue (see ingest.administration.periodic).
+#: differ; instead, workers skip runs that waited in the queue (see ingest.operations.periodic).
 CELERY_BEAT_SCHEDULE = {
     "tick": {
         "task": "ingest.tick",

@@ -23,7 +23,7 @@ from ingest.access.attempts import AttemptLimiter, LogThrottle, source_of
 from ingest.access.types import UNKNOWN, AccessAction
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
+from ingest.operations.types import Actor
 
 log = structlog.get_logger(__name__)
 

@@ -15,8 +15,8 @@ from ingest.access.types import AccessAction
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.login_backend import source_address
 from ingest.adapters.tenants.membership_records import delete_membership, save_membership
-from ingest.administration.types import Actor
 from ingest.models import Membership
+from ingest.operations.types import Actor
 
 _ACTOR_NAME: Final = "single sign-on"
 

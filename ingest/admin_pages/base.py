@@ -14,7 +14,7 @@ from unfold.admin import ModelAdmin
 
 from ingest.adapters.login_backend import source_address
 from ingest.admin_pages.time_fields import SplitTimestampField
-from ingest.administration.types import Actor
+from ingest.operations.types import Actor
 from ingest.profiles.tenant import DEFAULT_TENANT
 
 #: Rows listed on a confirmation page; the others are only counted.

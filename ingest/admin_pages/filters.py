@@ -14,7 +14,7 @@ from unfold.contrib.filters.admin import DropdownFilter, TextFilter
 
 from ingest.access.types import AccessAction
 from ingest.adapters.db.orm_audit import BEGUN, REJECTED
-from ingest.administration.types import ActionOutcome, RingAction
+from ingest.operations.types import ActionOutcome, RingAction
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.retention.plan import BlockState
 

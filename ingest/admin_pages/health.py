@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.http import HttpRequest
 
-from ingest.administration.health_status import HealthState
+from ingest.operations.health_status import HealthState
 from ingest.wiring.health_status import get_health_watch
 
 #: Colours of django-unfold's labels.

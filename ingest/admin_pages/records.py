@@ -21,8 +21,8 @@ from ingest.admin_pages.filters import (
 )
 from ingest.admin_pages.limit_rows import change_value
 from ingest.admin_pages.time_fields import local_time_ns
-from ingest.administration.types import GOOD, ActionOutcome
 from ingest.models import AuditEntry, BlockRecord, Tenant, TenantChange
+from ingest.operations.types import GOOD, ActionOutcome
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.retention.plan import BlockState
 from ingest.text.units import quantity

@@ -10,8 +10,8 @@ from typing import Any
 
 from django.conf import settings
 
-from ingest.administration.health import Component, Health, worst
-from ingest.administration.health_status import HealthState
+from ingest.operations.health import Component, Health, worst
+from ingest.operations.health_status import HealthState
 from ingest.wiring.health import all_components
 from ingest.wiring.health_status import get_health_watch, uptime_seconds
 

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.administration.identity import DELETIONS_FOLDER, GRANTS_KEY, METADATA_FOLDER, RESTORE_MARK, BucketIdentity
 from ingest.backup.checksums import matches
 from ingest.backup.errors import BackupError
 from ingest.backup.folder import DATABASE_FILES, KEY_FILES, BackupContents, locked, read_contents
 from ingest.backup.generations import Generation
 from ingest.backup.manifest import Manifest
 from ingest.backup.objects import ObjectStore, Progress, upload_objects
+from ingest.operations.identity import DELETIONS_FOLDER, GRANTS_KEY, METADATA_FOLDER, RESTORE_MARK, BucketIdentity
 from ingest.storage.files.bucket import Bucket
 
 #: Content of the mark if all objects in the bucket come from this restore, so that a repetition can skip them.

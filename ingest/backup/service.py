@@ -15,7 +15,6 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.administration.identity import DatabaseIdentity
 from ingest.backup import generations
 from ingest.backup.checksums import checksum
 from ingest.backup.errors import BackupError
@@ -31,6 +30,7 @@ from ingest.backup.folder import (
 from ingest.backup.generations import Generation
 from ingest.backup.manifest import Manifest
 from ingest.backup.objects import MirrorUpdate, ObjectIndex, ObjectStore, Progress
+from ingest.operations.identity import DatabaseIdentity
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import rename_durably
 

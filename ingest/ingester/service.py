@@ -19,9 +19,9 @@ from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
 from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
-from ingest.reading.executor import execute_read_ahead
-from ingest.reading.messages import ReadReply, ReadRequest
-from ingest.reading.samples import OF_SAMPLES, execute_sample_read
+from ingest.query_executor.executor import execute_read_ahead
+from ingest.query_executor.messages import ReadReply, ReadRequest
+from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted, reading_while

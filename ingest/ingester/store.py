@@ -47,7 +47,7 @@ from ingest.ingester.store_status import StoreOpenResult, StoreStatus
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record_columns import RecordError
 from ingest.profiles.stacks.intern_table import SymbolStoreFullError
-from ingest.reading.samples import SamplePart
+from ingest.query_executor.samples import SamplePart
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.errors import WalError

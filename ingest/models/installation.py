@@ -8,7 +8,7 @@ from django.db import models
 class InstallationRecord(models.Model):
     """The ids that pair this database with its bucket. The table has a single row.
 
-    See :mod:`ingest.administration.identity`.
+    See :mod:`ingest.operations.identity`.
     """
 
     database_id = models.CharField(max_length=32)

@@ -35,7 +35,7 @@ from ingest.querier.rollup_calls import BlockTotalsResult
 from ingest.querier.rollups import RollupQuerier, RollupResult, rows_of_blocks
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
-from ingest.reading.messages import (
+from ingest.query_executor.messages import (
     BlockRef,
     PartSelection,
     ReadOp,
@@ -45,8 +45,8 @@ from ingest.reading.messages import (
     u64_bytes,
     u64_column,
 )
-from ingest.reading.samples import OF_SAMPLES
-from ingest.reading.slices import joined
+from ingest.query_executor.samples import OF_SAMPLES
+from ingest.query_executor.slices import joined
 from ingest.storage.block.meta import COMPACTED
 
 #: A read is retried when a source fails or a part disappears between two requests.

@@ -19,7 +19,7 @@ from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.reading.progress import current
+from ingest.query_executor.progress import current
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object

@@ -12,7 +12,7 @@ from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.over_time import MAX_MS, over_time
 from ingest.querier.types import Selection
-from ingest.reading.messages import IntegralReply, ReadOp, ReadRequest, TimeWeighting
+from ingest.query_executor.messages import IntegralReply, ReadOp, ReadRequest, TimeWeighting
 from ingest.time_units import MS_PER_DAY, NS_PER_MS
 
 #: A profile that begins in the range is followed this far beyond the end of the range.
@@ -34,7 +34,7 @@ def merge_periods(integrals: Sequence[IntegralReply]) -> dict[Labels, tuple[int,
     for one in integrals:
         parts[tuple(one.labels)].append(Coverage.from_bytes(one.coverage))
     covered = {labels: Coverage.union(several) for labels, several in parts.items()}
-    # Sources delay a profile with a duration by 1 ms, see :func:`ingest.reading.time_weights.timed_rows`.
+    # Sources delay a profile with a duration by 1 ms, see :func:`ingest.query_executor.time_weights.timed_rows`.
     return {
         labels: (int(one.start_ns[0]) // NS_PER_MS - 1, int(one.end_ns[-1]) // NS_PER_MS - 1)
         for labels, one in covered.items()

@@ -12,7 +12,7 @@ import numpy as np
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import GaugeAverage, Heatmap, HeatmapSeries, HeatmapSlot, ProfileExemplar, TimeSeries
-from ingest.reading.messages import (
+from ingest.query_executor.messages import (
     HEATMAP_BUCKETS,
     ExemplarsReply,
     IntegralReply,

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
-from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
+from ingest.query_executor.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from ingest.querier.ports import BUCKET, MinimizedReads, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.querier.types import MissingSource, SourceReport
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 
 
 class ReadSources:

@@ -11,8 +11,8 @@ from pyarrow import ArrowException
 
 from ingest.profiles.labels.selector import matchers_from_json
 from ingest.profiles.stacks.columns import I64
-from ingest.reading.messages import ReadReply, ReadRequest, TotalsReply, decode_reply, encode_reply
-from ingest.reading.timeline import steps_of
+from ingest.query_executor.messages import ReadReply, ReadRequest, TotalsReply, decode_reply, encode_reply
+from ingest.query_executor.timeline import steps_of
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError

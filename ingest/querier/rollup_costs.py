@@ -20,7 +20,7 @@ from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import CostsReply
+from ingest.query_executor.messages import CostsReply
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError

@@ -32,7 +32,7 @@ from ingest.querier.rollup_calls import BlockTotalsResult, block_totals
 from ingest.querier.rollup_costs import CostsFile, weekly_costs
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, UnavailableError
-from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
+from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.files.bucket import Bucket, LocalBucket

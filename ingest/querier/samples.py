@@ -27,8 +27,8 @@ from ingest.promql.series import IndexedHistograms, Labels, Series, TooManySampl
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.reading.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
-from ingest.reading.samples import MAX_SAMPLES, decoded, in_runs
+from ingest.query_executor.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
+from ingest.query_executor.samples import MAX_SAMPLES, decoded, in_runs
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind

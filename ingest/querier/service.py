@@ -58,7 +58,7 @@ from ingest.querier.types import (
     TimeSeries,
     UnavailableError,
 )
-from ingest.reading.messages import (
+from ingest.query_executor.messages import (
     ALL_AT_ONCE,
     CostsReply,
     IntegralReply,
@@ -69,7 +69,7 @@ from ingest.reading.messages import (
     ReadRequest,
     distinct_labels,
 )
-from ingest.reading.slices import merged_profiles
+from ingest.query_executor.slices import merged_profiles
 from ingest.releases.analysis.comparison import Comparison, Side, compare
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS

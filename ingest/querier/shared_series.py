@@ -17,7 +17,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.reading.messages import i64_column
+from ingest.query_executor.messages import i64_column
 
 _RESOLUTION_MS: Final = 10
 #: Maximum number of processes that are detected by their periodicity. More processes are detected by their combined

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
-from ingest.reading.messages import IntegralReply, PointsReply, ReadReply, f64_column, i64_column
+from ingest.query_executor.messages import IntegralReply, PointsReply, ReadReply, f64_column, i64_column
 from ingest.time_units import NS_PER_MS
 
 _Reply = TypeVar("_Reply", IntegralReply, PointsReply)

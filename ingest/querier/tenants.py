@@ -13,7 +13,7 @@ import msgspec
 
 from ingest.querier.fanout import FanoutResult
 from ingest.querier.types import MissingSource, SourceReport
-from ingest.reading.messages import ReadRequest
+from ingest.query_executor.messages import ReadRequest
 
 
 def read_each(

@@ -29,7 +29,7 @@ from ingest.profiles.gauges import (
 )
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.querier.plan import PartDigest, PartRead
-from ingest.reading.messages import (
+from ingest.query_executor.messages import (
     IntegralReply,
     PartSelection,
     PointsReply,

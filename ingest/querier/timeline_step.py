@@ -15,7 +15,7 @@ import numpy as np
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, TimeSeries
-from ingest.reading.messages import PointsReply, i64_column
+from ingest.query_executor.messages import PointsReply, i64_column
 
 #: The only default step that is not a multiple of both usual upload intervals, and the steps that may replace it.
 _SHORTEST_MS, _ALTERNATIVES_MS = 15_000, (20_000, 30_000)

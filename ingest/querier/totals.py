@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import PointsReply, ReadReply, i64_column
+from ingest.query_executor.messages import PointsReply, ReadReply, i64_column
 from ingest.storage.parts.totals import Totals
 
 __all__ = ["Totals", "merge_totals"]

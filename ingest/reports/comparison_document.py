@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ingest.attention.findings import difference, explore
+from ingest.findings.findings import difference, explore
 from ingest.profiles.labels.selector import selector_text
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ChangeKind, FunctionChange

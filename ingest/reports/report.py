@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.attention.thresholds import LEAST_CORES, MORE_THAN_USUAL
+from ingest.findings.thresholds import LEAST_CORES, MORE_THAN_USUAL
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher

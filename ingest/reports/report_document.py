@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
-from ingest.attention.findings import call_table, difference, explore, per_call
+from ingest.findings.findings import call_table, difference, explore, per_call
 from ingest.profiles.call_rows import ROUGH_NOTE
 from ingest.profiles.calls import Handler
 from ingest.profiles.exports.frames import frames

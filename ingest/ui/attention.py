@@ -14,7 +14,7 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
-from ingest.attention.findings import Finding, FindingKind, Sparkline
+from ingest.findings.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
@@ -25,7 +25,7 @@ from ingest.ui.fleet import fleet_page
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
-from ingest.wiring.attention import dismiss, get_attention, take_back
+from ingest.wiring.findings import dismiss, get_attention, take_back
 
 #: The label shown for each kind of finding.
 _NAMES: Final = {

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from ingest.performance.timelines import CallTimeline, TimeGrid
 from ingest.profiles.calls import CALLS
 from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
 from ingest.releases.calls.statistics import CallStats
+from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_duration, shown_number, shown_share

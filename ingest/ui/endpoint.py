@@ -8,11 +8,6 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.performance.line_queries import CallBreakdown, read_breakdown, read_exemplars
-from ingest.performance.line_table import LineCosts, SourceIndex
-from ingest.performance.reader import narrowed
-from ingest.performance.stack_costs import CostKind, StackCost, stack_costs
-from ingest.performance.timelines import CallTimeline, TimeGrid
 from ingest.profiles.calls import (
     CPU_TIME,
     FAILURES,
@@ -27,6 +22,11 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.releases.calls.statistics import CallStats
+from ingest.service_stats.line_queries import CallBreakdown, read_breakdown, read_exemplars
+from ingest.service_stats.line_table import LineCosts, SourceIndex
+from ingest.service_stats.reader import narrowed
+from ingest.service_stats.stack_costs import CostKind, StackCost, stack_costs
+from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.ui.charts import histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page

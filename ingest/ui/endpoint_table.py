@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ingest.performance.services import with_calls
-from ingest.performance.stack_costs import CostKind
 from ingest.profiles.calls import Handler
 from ingest.releases.calls.statistics import CallStats
+from ingest.service_stats.services import with_calls
+from ingest.service_stats.stack_costs import CostKind
 from ingest.ui.figures import call_figures, shown_share
 from ingest.ui.line_table import stacked_bar
 from ingest.ui.releases import handler_verdicts

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from textwrap import dedent
 from typing import Any, Final
 
-from ingest.performance.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.performance.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
-from ingest.performance.stack_costs import STATEMENT_FILE, CostKind, StackCost
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.libraries import language_and_name, library_of
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
+from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.service_stats.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
 from ingest.ui.figures import shown_number, sign_of
 from ingest.ui.service_scope import ServiceScope
 

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from ingest.attention.findings import difference
+from ingest.findings.findings import difference
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import HandlerChange, Measure
 from ingest.releases.analysis.call_summary import describe_handler

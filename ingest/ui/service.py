@@ -9,12 +9,12 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.performance.activity import read_activity
-from ingest.performance.line_queries import read_heap, read_queries, read_shares
-from ingest.performance.services import with_calls
-from ingest.performance.stack_costs import CostKind, stack_costs
-from ingest.performance.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.calls import CALL_DURATION, FAILURES, QUERIES, QUERY_DURATION
+from ingest.service_stats.activity import read_activity
+from ingest.service_stats.line_queries import read_heap, read_queries, read_shares
+from ingest.service_stats.services import with_calls
+from ingest.service_stats.stack_costs import CostKind, stack_costs
+from ingest.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table

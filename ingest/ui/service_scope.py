@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ingest.performance.activity import aligned, earlier_releases
-from ingest.performance.reader import narrowed
-from ingest.performance.services import ServiceSummary, read_services
-from ingest.performance.timelines import TimeGrid
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.types import Selection
+from ingest.service_stats.activity import aligned, earlier_releases
+from ingest.service_stats.reader import narrowed
+from ingest.service_stats.services import ServiceSummary, read_services
+from ingest.service_stats.timelines import TimeGrid
 from ingest.time_units import MS_PER_HOUR
 from ingest.ui.charts import TimeCharts
 from ingest.ui.figures import as_datetime

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import numpy as np
 
-from ingest.attention.thresholds import RELEASE_MINUTES
-from ingest.performance.services import ServiceSummary, read_services, with_calls
-from ingest.performance.timelines import TimeGrid
+from ingest.findings.thresholds import RELEASE_MINUTES
+from ingest.service_stats.services import ServiceSummary, read_services, with_calls
+from ingest.service_stats.timelines import TimeGrid
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_number

@@ -11,7 +11,6 @@ from django.urls import reverse
 from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_http_methods, require_safe
 
-from ingest.administration.types import QueueAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
@@ -19,11 +18,12 @@ from ingest.api.http.rejections import rejection_response
 from ingest.api.rest.ring import rejection_of
 from ingest.api.ring_document import ring_document, with_shards
 from ingest.api.status_document import status_document, status_text
+from ingest.operations.types import QueueAction
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.promql.evaluate import function_names
 from ingest.ui.files import file_context
 from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
-from ingest.wiring.administration import get_ring_actions
+from ingest.wiring.operations import get_ring_actions
 
 #: The sides of a diff: their names in the API, their letters, and their roles.
 _SIDES = (("left", "A", "baseline"), ("right", "B", "comparison"))

@@ -20,8 +20,8 @@ from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.tenants import membership_records, token_records
 from ingest.adapters.tenants.tenant_names import known_tenants
 from ingest.adapters.tenants.token_table import Tokens, TokenTable
-from ingest.administration.types import Actor
 from ingest.models import ApiToken
+from ingest.operations.types import Actor
 from ingest.wiring.once import once
 from ingest.wiring.tenants import get_redis_of_copies
 

@@ -9,8 +9,8 @@ from django.conf import settings
 
 from ingest.adapters.alerting import alertmanager_client, alertmanager_records
 from ingest.adapters.alerting.alertmanager_client import AlertmanagerResponse
-from ingest.administration.types import Actor
 from ingest.alertmanager.config import AlertmanagerConfig
+from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 
 #: How long to wait for Alertmanager to load a new configuration, and the polling interval.

@@ -17,15 +17,15 @@ from ingest.adapters.catalogue import identity_records
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.redis.redis_connections import redis_client
-from ingest.administration.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
-from ingest.administration.types import Actor
 from ingest.backup.errors import BackupError
 from ingest.backup.folder import SECRET_KEY, SETTINGS_FILE
 from ingest.backup.service import BackupSource
 from ingest.models import BlockRecord
+from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
+from ingest.operations.types import Actor
 from ingest.storage.files.fs import unescape_component
 from ingest.wiring import installation, processes
-from ingest.wiring.administration import flush_all
+from ingest.wiring.operations import flush_all
 from ring.core.hashring import Snapshot
 from ring.core.states import READ
 from ring.errors import NotReadyError

@@ -13,8 +13,8 @@ from ingest.adapters.cluster import service_checks
 from ingest.adapters.cluster.ingester_status import report_from_status
 from ingest.adapters.cluster.ring_view import InstanceCard
 from ingest.adapters.db.database import release_connection
-from ingest.administration.health import Component, ComponentCheck, HealthChecks
-from ingest.administration.ingester_health import KIND, IngesterObservation, judge_ingester
+from ingest.operations.health import Component, ComponentCheck, HealthChecks
+from ingest.operations.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
 from ingest.wiring import processes
 from ingest.wiring.health_status import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds

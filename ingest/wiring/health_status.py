@@ -20,14 +20,14 @@ from ingest.adapters.tenants.tenant_records import SHARD_SIZE
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queue_redises
-from ingest.administration.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
-from ingest.administration.health import ComponentCheck, Health, HealthChecks
-from ingest.administration.health_status import HealthState, HealthStatus, judge, judge_without
-from ingest.administration.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
-from ingest.administration.outages import Outages
-from ingest.administration.storage_monitor import StorageMonitor
-from ingest.administration.watch import PERIOD_SECONDS, HealthWatch
 from ingest.jit import compilation
+from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
+from ingest.operations.health import ComponentCheck, Health, HealthChecks
+from ingest.operations.health_status import HealthState, HealthStatus, judge, judge_without
+from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
+from ingest.operations.outages import Outages
+from ingest.operations.storage_monitor import StorageMonitor
+from ingest.operations.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
 from ingest.wiring.access import access_problems

@@ -29,8 +29,8 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.identity import Incident, IncidentError, Pairing
-from ingest.administration.types import Actor
+from ingest.operations.identity import Incident, IncidentError, Pairing
+from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
 

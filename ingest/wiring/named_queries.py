@@ -8,7 +8,7 @@ from uuid import UUID
 
 from ingest.adapters.read_path.cancellation import CancelledQueries
 from ingest.adapters.read_path.query_progress import QueryProgress
-from ingest.reading.progress import reporting_progress
+from ingest.query_executor.progress import reporting_progress
 from ingest.wiring import processes
 from ingest.wiring.once import once
 

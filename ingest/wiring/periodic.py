@@ -7,12 +7,12 @@ import time
 from django.conf import settings
 
 from ingest.adapters.redis.clocks import ClockWatch
-from ingest.administration.periodic import BackgroundRunner, PeriodicRunner
+from ingest.operations.periodic import BackgroundRunner, PeriodicRunner
 from ingest.wiring import (
-    attention,
     catalogue,
     compaction,
     debuginfo,
+    findings,
     own_metrics,
     processes,
     queues,
@@ -82,7 +82,7 @@ def evaluate_rules() -> None:
 
 def judge_attention() -> None:
     """Analyse the tenants' profiles for findings to show on the home page."""
-    once("attention_rounds", lambda: BackgroundRunner("attention", attention.judge)).start_round()
+    once("attention_rounds", lambda: BackgroundRunner("attention", findings.judge)).start_round()
 
 
 def _send_reports() -> None:

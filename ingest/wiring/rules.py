@@ -17,7 +17,7 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.write_path.metrics import show_rule_delay
-from ingest.administration.periodic import PeriodicRunner
+from ingest.operations.periodic import PeriodicRunner
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource

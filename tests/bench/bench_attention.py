@@ -1,8 +1,8 @@
 """The first page's false positives in quiet weeks, and how soon it reports injected problems.
 
-``python -m tests.bench.bench_attention`` has four weeks of 20 services, see :mod:`tests.support.attention.quiet_weeks`.
+``python -m tests.bench.bench_attention`` has four weeks of 20 services, see :mod:`tests.support.findings.quiet_weeks`.
 Each is deployed once a week; releases are pairs of :mod:`tests.bench.varying_load`, compared when the page compares
-them. Leaks are also looked for in :mod:`tests.support.attention.memory_scenarios`. No server takes part.
+them. Leaks are also looked for in :mod:`tests.support.findings.memory_scenarios`. No server takes part.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from dataclasses import replace
 
 import numpy as np
 
-from ingest.attention.load import HOURS_OF_WEEK
-from ingest.attention.releases import slower
-from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
+from ingest.findings.load import HOURS_OF_WEEK
+from ingest.findings.releases import slower
+from ingest.findings.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
 from ingest.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
-from tests.support.attention.memory_scenarios import HEALTHY, LEAKING, simulate
-from tests.support.attention.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
+from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
+from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 
 SERVICES, WEEKS, PODS = 20, 4, 5
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK

@@ -20,8 +20,8 @@ import numpy as np
 
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.profiles.stacks.columns import ProfileGroup
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import (
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import (
     BlockRef,
     PartSelection,
     ReadOp,

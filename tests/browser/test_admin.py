@@ -26,7 +26,7 @@ from ingest.access.types import Scope
 from ingest.wiring.access import create_token, unsaved_token
 from ingest.adapters.tenants.membership_records import save_membership
 from ingest.adapters.tenants.tenant_records import save_tenant
-from ingest.administration.types import Actor
+from ingest.operations.types import Actor
 from ingest.models import AuditEntry, BlockRecord, Membership, Tenant
 by = Actor("operator", "192.0.2.1")
 user = User.objects.create_superuser("operator", password="right")

@@ -21,7 +21,7 @@ from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
-from tests.support.reading.memory_sources import TENANT
+from tests.support.querying.memory_sources import TENANT
 
 pytestmark = pytest.mark.django_db
 

@@ -23,7 +23,7 @@ from ingest.profiles.record.record import (
     iter_records,
 )
 from ingest.profiles.record.record_columns import RecordError
-from ingest.reading.messages import ReadOp, ReadRequest, decode_request, encode_request
+from ingest.query_executor.messages import ReadOp, ReadRequest, decode_request, encode_request
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block

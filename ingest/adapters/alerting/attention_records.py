@@ -11,8 +11,8 @@ import msgspec
 from django.db.models import Max
 
 from ingest.adapters.db.database import database
-from ingest.attention.findings import Dismissal, Finding
-from ingest.attention.watch import AttentionState
+from ingest.findings.findings import Dismissal, Finding
+from ingest.findings.watch import AttentionState
 from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 

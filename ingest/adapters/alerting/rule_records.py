@@ -14,8 +14,8 @@ from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database, rows_of
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import RuleGroup
+from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.rules.alerts import AlertState
 from ingest.rules.clock_steps import rewound

@@ -11,8 +11,8 @@ from django.db import transaction
 from ingest.access.types import AccessAction
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import SilenceRecord
+from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.rules.payloads import timestamp
 from ingest.rules.silences import Silence, matchers_of

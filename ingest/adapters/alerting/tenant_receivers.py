@@ -13,8 +13,8 @@ from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import TenantReceiver
+from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.text.urls import InvalidUrlError, parse_address
 

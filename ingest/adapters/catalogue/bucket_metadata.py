@@ -14,8 +14,8 @@ from typing import Final
 import msgspec
 import structlog
 
-from ingest.administration.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
 from ingest.models import ProfileDeletion, Tenant
+from ingest.operations.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component

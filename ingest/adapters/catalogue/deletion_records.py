@@ -17,8 +17,8 @@ from ingest.adapters.catalogue.identity_records import advance_sequence, read_pa
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import rows_of
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import ProfileDeletion
+from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import (
     Matcher,
     matchers_from_json,

@@ -19,8 +19,8 @@ from django.db.models import F
 
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.db.database import database
-from ingest.administration.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Incident, Pairing
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
+from ingest.operations.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Incident, Pairing
 from ingest.retention.plan import BlockState
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError

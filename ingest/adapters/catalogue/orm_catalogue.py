@@ -22,7 +22,7 @@ from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import StorageError

@@ -14,7 +14,7 @@ from ingest.profiles.limits import Limits
 from ingest.querier.ports import BlockTotals
 from ingest.querier.results_cache import Stored
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.shipper import block_key

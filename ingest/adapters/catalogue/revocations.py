@@ -17,9 +17,9 @@ from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Role, Scope
 from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, upload_bucket
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants import membership_records, token_records
-from ingest.administration.identity import GRANTS_KEY, Incident, Pairing
-from ingest.administration.types import Actor
 from ingest.models import ApiToken, Membership
+from ingest.operations.identity import GRANTS_KEY, Incident, Pairing
+from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
 

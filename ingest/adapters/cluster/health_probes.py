@@ -10,9 +10,9 @@ from pathlib import Path
 import redis
 
 from ingest.adapters.cluster.ingester_status import PeriodicWork, listen
-from ingest.administration.facts import HealthFacts, Service
-from ingest.administration.outages import Outages
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
+from ingest.operations.facts import HealthFacts, Service
+from ingest.operations.outages import Outages
 from ring.client import RingClient
 
 

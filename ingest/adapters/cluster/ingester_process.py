@@ -13,9 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 import structlog
 
 from ingest.adapters.cluster.status_publisher import StatusPublisher
-from ingest.administration.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
 from ingest.ingester.service import Ingester, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
+from ingest.operations.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
 from ring.lifecycler import Lifecycler
 
 log = structlog.get_logger(__name__)

@@ -10,8 +10,8 @@ from typing import Any
 import redis
 
 from ingest.adapters.redis.keys import GENERAL_QUEUE, TICK_KEY, ingester_status_key
-from ingest.administration.causes import DISK_ADVICE
-from ingest.administration.facts import IngesterReport, Service
+from ingest.operations.causes import DISK_ADVICE
+from ingest.operations.facts import IngesterReport, Service
 from ring.core.desc import Instance
 
 

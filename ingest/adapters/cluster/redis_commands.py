@@ -26,7 +26,7 @@ from ingest.adapters.redis.keys import (
     read_queue,
     reply_key,
 )
-from ingest.administration.types import (
+from ingest.operations.types import (
     SLOW_COMMANDS,
     ActionOutcome,
     ActionResult,

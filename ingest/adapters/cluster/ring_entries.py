@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import redis
 
-from ingest.administration.ports import RingEntry
-from ingest.administration.types import QueueAction, ServiceUnreachableError
 from ingest.distributor.reroute import QueueOutcome
+from ingest.operations.ports import RingEntry
+from ingest.operations.types import QueueAction, ServiceUnreachableError
 from ring.errors import RingStoreError
 from ring.redis_store import RedisRingStore
 

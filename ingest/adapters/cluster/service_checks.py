@@ -21,12 +21,12 @@ from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
 from ingest.adapters.tenants import tenant_records
-from ingest.administration.causes import damaged_blocks_cause
-from ingest.administration.facts import StorageFacts
-from ingest.administration.health import WAIT_SECONDS
 from ingest.compaction.plan import JobState
+from ingest.operations.causes import damaged_blocks_cause
+from ingest.operations.facts import StorageFacts
+from ingest.operations.health import WAIT_SECONDS
 from ingest.querier.ports import BUCKET
-from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.text.units import counted, quantity
 
 #: A query for a tenant that has no data, so it is very cheap to execute.

@@ -7,8 +7,8 @@ from django.db import DatabaseError
 
 from ingest.access.types import AUTOMATIC_ACTIONS, UNAUTHENTICATED_ACTIONS, AccessAction
 from ingest.adapters.db.database import release_connection, renew
-from ingest.administration.types import ActionOutcome, Actor, RingAction, ServiceUnreachableError
 from ingest.models import AuditEntry
+from ingest.operations.types import ActionOutcome, Actor, RingAction, ServiceUnreachableError
 from ingest.text.token_text import without_tokens
 
 log = structlog.get_logger(__name__)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from ingest.adapters.read_path.block_copies import BlockCopies
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.open_blocks import OpenBlocks
 from ingest.storage.block.reader import Block, parse_meta

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError

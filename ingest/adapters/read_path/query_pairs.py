@@ -11,7 +11,7 @@ from django.db import connection, connections
 
 from ingest.adapters.db.database import release_connection
 from ingest.adapters.read_path.priority import is_in_background
-from ingest.reading.progress import NO_PROGRESS, reporting_progress
+from ingest.query_executor.progress import NO_PROGRESS, reporting_progress
 
 T = TypeVar("T")
 U = TypeVar("U")

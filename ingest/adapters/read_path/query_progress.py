@@ -14,7 +14,7 @@ import structlog
 
 from ingest.adapters.redis.keys import progress_key
 from ingest.querier.types import UnavailableError
-from ingest.reading.progress import Progress
+from ingest.query_executor.progress import Progress
 
 log = structlog.get_logger(__name__)
 

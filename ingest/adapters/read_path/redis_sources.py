@@ -26,9 +26,9 @@ from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.querier.ports import BUCKET, CanDoWithout
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
-from ingest.reading.progress import current
-from ingest.reading.slices import LIGHT, joined, sliced
+from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
+from ingest.query_executor.progress import current
+from ingest.query_executor.slices import LIGHT, joined, sliced
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 
 READ_TASK = "ingest.read"

@@ -19,8 +19,8 @@ from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.ingester.service import Ingester
 from ingest.querier.ports import BUCKET
-from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.messages import ReadReply, ReadRequest, decode_request
+from ingest.query_executor.blocks import execute_on_blocks
+from ingest.query_executor.messages import ReadReply, ReadRequest, decode_request
 from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, reading_while
 
 log = structlog.get_logger(__name__)

@@ -9,8 +9,8 @@ from django.db import transaction
 from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Principal, Role
 from ingest.adapters.db.database import release_connection
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import Membership
+from ingest.operations.types import Actor
 
 
 def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:

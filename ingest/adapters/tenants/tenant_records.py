@@ -18,8 +18,8 @@ from django.db.models.functions import Coalesce, Now
 from ingest.access.types import AccessAction
 from ingest.adapters.db.database import renew
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import Tenant, TenantChange, limit_value
+from ingest.operations.types import Actor
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ring.core.shard_sizes import SizeChange, in_order
 

@@ -18,8 +18,8 @@ from ingest.access.tokens import KnownToken, NewToken
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters.db.database import renew
 from ingest.adapters.db.orm_audit import record_access
-from ingest.administration.types import Actor
 from ingest.models import MAX_TOKENS, ApiToken
+from ingest.operations.types import Actor
 
 #: Resolution of a token's last-used time.
 USE_PRECISION = timedelta(hours=1)

@@ -12,7 +12,7 @@ import redis
 
 from ingest.adapters.write_path.metrics import show_redis
 from ingest.adapters.write_path.redis_memory import RedisMemory
-from ingest.administration.facts import HealthFacts, RedisFault, RedisFaultKind
+from ingest.operations.facts import HealthFacts, RedisFault, RedisFaultKind
 from ring.core.desc import MAIN_REDIS, RingDesc
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from django.http import HttpRequest
 
 from ingest.access.types import Principal
-from ingest.administration.types import Actor
 from ingest.api.access.credentials import actor_of, audit_denial, principal_of
+from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
 
 

@@ -23,9 +23,9 @@ from django.http import HttpRequest, HttpResponse
 
 from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse_username
 from ingest.access.types import UNKNOWN
-from ingest.administration.types import Actor
 from ingest.api.access.credentials import audit_denial
 from ingest.api.http.rejections import rejection_response
+from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.access import note_denial, sync_rights
 

@@ -12,7 +12,6 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.access.types import Principal
-from ingest.administration.types import Actor
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.credentials import SESSION_TENANT, actor_of, principal_of
 from ingest.api.access.tenancy import Scope
@@ -24,6 +23,7 @@ from ingest.api.rest.ring_serializers import LinesQuery
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.models import AuditEntry
+from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.token_text import token_name
 from ingest.wiring.access import (

@@ -12,8 +12,8 @@ from rest_framework.request import Request
 from ingest.api.access.credentials import caller_of
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.attention.findings import Finding, FindingKind
-from ingest.wiring.attention import get_attention
+from ingest.findings.findings import Finding, FindingKind
+from ingest.wiring.findings import get_attention
 
 
 class FindingShownResponse(serializers.Serializer):

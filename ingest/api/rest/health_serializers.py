@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rest_framework import serializers
 
-from ingest.administration.health_status import HealthState
+from ingest.operations.health_status import HealthState
 
 _EXTENTS = ["all", "some", "none"]
 

@@ -13,7 +13,6 @@ from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.administration.types import ActionOutcome, ActionResult, Actor, QueueAction, RingAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
@@ -24,10 +23,11 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.ring_document import ring_document
 from ingest.models import AuditEntry
+from ingest.operations.types import ActionOutcome, ActionResult, Actor, QueueAction, RingAction
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
-from ingest.wiring.administration import get_ring_actions, ring_history
 from ingest.wiring.health_status import forecast
+from ingest.wiring.operations import get_ring_actions, ring_history
 
 _REASONS = {
     ActionOutcome.NOT_FOUND: Reason.NOT_FOUND,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from rest_framework import serializers
 
-from ingest.administration.types import GOOD, QueueAction, RingAction
 from ingest.api.rest.fields import CountField
 from ingest.api.rest.health_serializers import VerdictResponse
+from ingest.operations.types import GOOD, QueueAction, RingAction
 from ingest.profiles.labels.selector import MAX_SELECTOR_CHARS
 from ingest.profiles.tenant import DEFAULT_TENANT
 

@@ -7,13 +7,13 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.administration.health import Health
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
 from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
+from ingest.operations.health import Health
 from ingest.wiring.health_status import get_health_watch
 
 

@@ -11,12 +11,12 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.administration.types import Actor
 from ingest.backup.errors import BackupError
 from ingest.backup.service import back_up
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.management.progress import show_progress
+from ingest.operations.types import Actor
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
 from ingest.wiring.backup import backup_source, mark_copy_as_older

@@ -9,9 +9,9 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
-from ingest.administration.identity import IncidentError
 from ingest.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
+from ingest.operations.identity import IncidentError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
 from ingest.wiring.compaction import carry_out_all

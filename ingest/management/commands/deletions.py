@@ -10,11 +10,11 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ingest.administration.types import Actor
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.models import ProfileDeletion
+from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import names_metrics, parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError

@@ -22,10 +22,10 @@ from django.utils.module_loading import import_string
 from ingest.adapters.cluster.ingester_status import parsed, why_not_ready
 from ingest.adapters.redis.keys import ingester_status_key
 from ingest.adapters.redis.redis_connections import redis_client
-from ingest.administration.health_status import HealthStatus
-from ingest.administration.types import ActionResult, Actor, QueueAction
 from ingest.management.operator_name import operator_name
 from ingest.management.typed_options import whole_number
+from ingest.operations.health_status import HealthStatus
+from ingest.operations.types import ActionResult, Actor, QueueAction
 from ring.config import RingConfig
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
@@ -123,7 +123,7 @@ class Command(BaseCommand):
             client.close()
 
     def _act(self, options: dict[str, Any]) -> None:
-        actions = import_string("ingest.wiring.administration.get_ring_actions")()
+        actions = import_string("ingest.wiring.operations.get_ring_actions")()
         instance, actor = options["instance"], Actor(operator_name(), "manage.py")
         match options["action"]:
             case "forget":

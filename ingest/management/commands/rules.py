@@ -15,9 +15,9 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
 from ingest.adapters.alerting.receiver_records import ReceiverState
-from ingest.administration.types import Actor
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
+from ingest.operations.types import Actor
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT

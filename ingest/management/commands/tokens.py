@@ -12,12 +12,12 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from ingest.access.types import Scope
-from ingest.administration.types import Actor
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.models import ApiToken
+from ingest.operations.types import Actor
 from ingest.text.token_text import token_name
 from ingest.text.units import no_duration, parse_period
 from ingest.wiring.access import (

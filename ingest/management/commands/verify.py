@@ -8,8 +8,8 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.administration.identity import IncidentError
 from ingest.cli.output import json_text, printable
+from ingest.operations.identity import IncidentError
 from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, quantity

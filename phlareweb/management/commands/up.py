@@ -26,9 +26,9 @@ from django.db.migrations.executor import MigrationExecutor
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storage_format import label_sets_from_ns
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.administration.identity import RESTORE_MARK
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
+from ingest.operations.identity import RESTORE_MARK
 from ingest.storage.files.errors import StorageError
 from phlareweb.config.checks import TAG, open_to_others
 from phlareweb.config.logs import logging_config

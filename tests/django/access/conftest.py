@@ -19,9 +19,9 @@ from ingest.adapters import login_backend
 from ingest.adapters.login_backend import LoginLimiter
 from ingest.adapters.tenants import token_records
 from ingest.adapters.tenants.token_table import TokenTable
-from ingest.administration.types import Actor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.models import ApiToken, Membership
+from ingest.operations.types import Actor
 from ingest.wiring import processes
 from ingest.wiring.access import create_token, unsaved_token
 from tests.support.site.fakes import (

@@ -14,8 +14,8 @@ from ingest.api.connect.querier import RPCS
 from ingest.api.mcp.toolbox import TOOLS
 from ingest.wiring import processes
 from tests.django.access.conftest import Site
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
-from tests.support.reading.tenant_sources import TenantSources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.tenant_sources import TenantSources
 from tests.support.site.fakes import UnusedLimits
 from tests.support.site.routes import ROWS, Kind, Persona, Row
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples

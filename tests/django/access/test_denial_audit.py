@@ -24,8 +24,8 @@ from ingest.adapters.db import orm_audit
 from ingest.adapters.db.orm_audit import MAX_UNAUTHENTICATED_ENTRIES, OrmAuditLog, record_access
 from ingest.adapters.login_backend import AUDIT_LINES, LoginLimiter
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
-from ingest.administration.types import Actor, RingAction
 from ingest.models import AuditEntry, Tenant
+from ingest.operations.types import Actor, RingAction
 from phlareweb.config.logs import formatter
 from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.counters import counted

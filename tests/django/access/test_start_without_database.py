@@ -18,7 +18,7 @@ from ingest.adapters.tenants.tenant_records import TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.adapters.tenants.token_records import TokenRevision
 from ingest.adapters.tenants.token_table import Tokens, TokenTable
-from ingest.administration.types import Actor
+from ingest.operations.types import Actor
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.wiring import access
 from ingest.wiring.once import override

@@ -14,9 +14,9 @@ from ingest.access.types import AccessAction, Scope
 from ingest.adapters.alerting.rule_records import save_groups
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.tenant_records import save_tenant
-from ingest.administration.types import Actor
 from ingest.inbox.types import HourCount
 from ingest.models import ApiToken, BlockRecord, Membership, ProfileDeletion, Tenant
+from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.rules.groups import Group
 from ingest.wiring import processes

@@ -8,8 +8,8 @@ from ingest.access.types import AccessAction, Scope
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.adapters.tenants.token_records import revoke_token
-from ingest.administration.types import Actor
 from ingest.models import ApiToken, Tenant
+from ingest.operations.types import Actor
 from tests.django.admin.conftest import BY, Admin, make_block, make_token
 
 

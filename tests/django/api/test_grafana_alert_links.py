@@ -22,7 +22,7 @@ from ingest.profiles.record.acks import AckCode
 from ingest.wiring import processes
 from ingest.wiring.rules import evaluate_due
 from tests.django.access.test_deletion_permissions import ReadyRing
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.site.fakes import MemoryQuerier, default_settings
 from tests.support.storage.pushes import Group, samples
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always

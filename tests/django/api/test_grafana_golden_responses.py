@@ -23,7 +23,7 @@ from google.protobuf.message import Message
 from ingest.api.connect.querier import RPCS, SERVICE
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.wiring import processes
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample, plain
 

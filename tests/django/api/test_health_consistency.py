@@ -7,8 +7,8 @@ import json
 import pytest
 from django.test import Client
 
-from ingest.administration.facts import IngesterReport, Service
-from ingest.administration.health import HealthChecks
+from ingest.operations.facts import IngesterReport, Service
+from ingest.operations.health import HealthChecks
 from ingest.wiring import processes
 from tests.django.ui.test_pages import FixedRingView
 from tests.support.ring.rings import NOW_MS, snapshot, spaced

@@ -9,10 +9,10 @@ import pytest
 from drf_spectacular.drainage import GENERATOR_STATS, reset_generator_stats
 from pytest_django import Settings
 
-from ingest.administration.facts import Service
 from ingest.api.documentation import _document, document
 from ingest.api.proto import push_pb2
 from ingest.api.urls import urlpatterns
+from ingest.operations.facts import Service
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.site.health import FixedHealth

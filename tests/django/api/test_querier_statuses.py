@@ -14,7 +14,7 @@ from ingest.api.connect.querier import SERVICE
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_DAY
 from ingest.wiring import processes
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.site.fakes import default_settings
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

@@ -8,7 +8,7 @@ import pytest
 
 from ingest.adapters.read_path import query_progress
 from ingest.querier.types import UnavailableError
-from ingest.reading.progress import current
+from ingest.query_executor.progress import current
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 from ingest.wiring import processes
 from tests.django.api.conftest import Site

@@ -10,8 +10,8 @@ import pytest
 from django.test import Client
 
 from ingest.adapters.db.orm_audit import OrmAuditLog
-from ingest.administration.types import ActionOutcome, Actor, RingAction
 from ingest.models import AuditEntry
+from ingest.operations.types import ActionOutcome, Actor, RingAction
 from ingest.wiring import processes
 from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import Snapshot

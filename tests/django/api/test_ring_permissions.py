@@ -9,8 +9,8 @@ import pytest
 from django.contrib.auth.models import User
 from django.test import Client
 
-from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.api.urls import urlpatterns
+from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.wiring import processes
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 

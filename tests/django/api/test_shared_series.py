@@ -14,7 +14,7 @@ from ingest.profiles.stacks.columns import Labels, SampleType
 from ingest.querier.shared_series import has_several_senders
 from ingest.wiring import processes
 from ingest.wiring.senders import noted_senders
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.site.fakes import FixedInbox
 from tests.support.storage.pushes import Group, samples
 

@@ -10,7 +10,7 @@ from django.db import connection
 
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.administration.identity import Incident
+from ingest.operations.identity import Incident
 from ingest.wiring import installation
 from ingest.wiring.catalogue import StorageMaintenance
 

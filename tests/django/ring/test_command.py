@@ -21,10 +21,10 @@ from ingest.adapters.cluster.redis_commands import RedisIngesters
 from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.db.orm_audit import OrmAuditLog
 from ingest.adapters.redis.keys import ingester_status_key
-from ingest.administration.actions import RingActions
-from ingest.administration.types import Timeouts
 from ingest.distributor.reroute import QueueOutcome
 from ingest.models import AuditEntry
+from ingest.operations.actions import RingActions
+from ingest.operations.types import Timeouts
 from ingest.wiring import processes
 from ring.checks import check_ring_config
 from ring.config import RingConfig

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingest.administration.types import ActionOutcome, ActionResult, Actor
 from ingest.backup.errors import BackupError
-from ingest.wiring import administration, backup, processes
+from ingest.operations.types import ActionOutcome, ActionResult, Actor
+from ingest.wiring import backup, processes
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
 
 
@@ -38,7 +38,7 @@ class SlowRing:
 
 def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: str) -> None:
     ring = SlowRing(states, failing)
-    monkeypatch.setattr(administration, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
+    monkeypatch.setattr(operations, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
     with processes.override(ring=ring):
         backup.flush_running(Actor("operator", "manage.py"))
 

@@ -33,8 +33,8 @@ from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
-from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.blocks import execute_on_blocks
+from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.fs import escape_component

@@ -12,7 +12,7 @@ import pytest
 from django.test import Client
 
 from ingest.models import BlockRecord, RollupRecord
-from ingest.reading.messages import ReadOp
+from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups.schema import COSTS
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from ingest.wiring import processes

@@ -14,7 +14,7 @@ from django.db.models import Model
 from ingest.adapters.catalogue.deletion_records import new_deletion
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import parse_selector
-from ingest.reading.messages import ReadOp
+from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.django.rollups.conftest import START_NS, TENANT, Scene, profile

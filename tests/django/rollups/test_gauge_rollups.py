@@ -13,7 +13,7 @@ from ingest.compaction.rebuild import MAX_REBUILDS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType
-from ingest.reading.messages import ReadOp
+from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups import schema
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.django.rollups.conftest import START_NS, TENANT, Scene

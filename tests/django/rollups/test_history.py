@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
-from ingest.administration.types import Actor
 from ingest.models import BlockRecord, RollupRecord
+from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.querier.history import HistoryPoint, Span
 from ingest.querier.types import QueryRejectedError, UnavailableError

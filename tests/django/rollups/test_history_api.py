@@ -10,7 +10,7 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from ingest.wiring import processes
 from tests.django.rollups.conftest import START_MS, TENANT, TYPE, Scene, profile
-from tests.support.reading.memory_sources import MemorySources
+from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
 

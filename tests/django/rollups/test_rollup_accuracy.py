@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
-from ingest.administration.types import Actor
 from ingest.models import BlockRecord, Tenant
+from ingest.operations.types import Actor
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.selector import parse_selector
 from ingest.time_units import NS_PER_HOUR

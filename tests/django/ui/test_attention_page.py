@@ -9,10 +9,10 @@ import pytest
 from django.test import Client
 
 from ingest.adapters.alerting import attention_records
-from ingest.attention.findings import Finding, FindingKind, Sparkline
-from ingest.attention.watch import AttentionState
+from ingest.findings.findings import Finding, FindingKind, Sparkline
+from ingest.findings.watch import AttentionState
 from ingest.wiring import processes
-from tests.support.reading.memory_sources import MemorySources
+from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import FixedInbox, default_settings
 
 pytestmark = pytest.mark.django_db

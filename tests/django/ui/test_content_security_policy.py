@@ -12,7 +12,7 @@ from django.http import HttpResponse
 from django.test import Client
 
 from ingest.wiring import processes
-from tests.support.reading.memory_sources import MemorySources
+from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import default_settings
 
 MAIN = Path(__file__).resolve().parents[3] / "static" / "phlare" / "main.js"

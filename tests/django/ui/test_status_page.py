@@ -9,7 +9,7 @@ import pytest
 from django.conf import settings
 from django.test import Client
 
-from ingest.administration.health import ComponentCheck, HealthChecks
+from ingest.operations.health import ComponentCheck, HealthChecks
 from ingest.wiring import processes
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView, ring_of

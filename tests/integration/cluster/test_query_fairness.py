@@ -14,8 +14,8 @@ from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.keys import BLOCKS_QUEUE
 from ingest.querier.ports import BUCKET
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
-from ingest.reading.slices import SLICE_BYTES
+from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.slices import SLICE_BYTES
 from ingest.storage.parts.cancellation import reading_while
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.ingester_reads import client_of

@@ -18,12 +18,12 @@ from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key, reply_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.ports import BUCKET
-from ingest.reading.messages import BlockRef, ReadOp, ReadRequest, encode_request
-from ingest.reading.slices import LIGHT_TIMES, SLICE_BLOCKS
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadRequest, encode_request
+from ingest.query_executor.slices import LIGHT_TIMES, SLICE_BLOCKS
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.head.head import Head
 from ingest.storage.head.view import HeadView
-from tests.support.reading.compacting_cluster import profile
+from tests.support.querying.compacting_cluster import profile
 from tests.support.storage.pushes import push
 
 pytestmark = pytest.mark.integration

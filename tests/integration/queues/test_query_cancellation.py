@@ -18,9 +18,9 @@ from ingest.adapters.redis.keys import BLOCKS_QUEUE, TURNS_KEY, read_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.ports import BUCKET
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
-from ingest.reading.progress import reporting_progress
-from ingest.reading.slices import SLICE_BLOCKS
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.progress import reporting_progress
+from ingest.query_executor.slices import SLICE_BLOCKS
 from ingest.storage.parts.cancellation import reading_while
 from tests.support.cluster.cluster import wait_for
 

@@ -8,7 +8,7 @@ from ingest.adapters.read_path import priority
 from ingest.adapters.read_path.priority import in_background
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.keys import read_queue
-from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.query_executor.messages import ReadOp, ReadRequest
 
 pytestmark = pytest.mark.integration
 

@@ -18,7 +18,7 @@ from ingest.adapters.redis.keys import FOREGROUND_KEY, read_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import UnavailableError
-from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from tests.integration.ring.conftest import Server
 from tests.support.cluster.cluster import wait_for
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import pytest
 
 from ingest.adapters.redis.keys import payload_key, write_queue
-from ingest.administration.facts import RedisFaultKind
 from ingest.distributor.ports import ReplicaSet
+from ingest.operations.facts import RedisFaultKind
 from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
 from tests.integration.ring.conftest import eventually

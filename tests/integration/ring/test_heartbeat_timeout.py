@@ -9,7 +9,7 @@ import pytest
 from django.test import Client
 
 from ingest.adapters.cluster.ring_view import RingView
-from ingest.administration.health import HealthChecks
+from ingest.operations.health import HealthChecks
 from ingest.wiring import processes
 from ring.client import RingClient
 from ring.config import RingConfig

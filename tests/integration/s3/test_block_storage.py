@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.administration.identity import METADATA_FOLDER
+from ingest.operations.identity import METADATA_FOLDER
 from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push

@@ -14,7 +14,7 @@ from ingest.adapters.cluster.redis_commands import RedisIngesters
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
-from ingest.administration.types import ActionOutcome, IngesterCommand
+from ingest.operations.types import ActionOutcome, IngesterCommand
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ring.core.states import InstanceState

@@ -8,8 +8,8 @@ from typing import Any
 
 from playwright.sync_api import Page, Route
 
-from ingest.administration.facts import HealthFacts, Service
-from ingest.administration.health_status import judge
+from ingest.operations.facts import HealthFacts, Service
+from ingest.operations.health_status import judge
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
 from ring.status import ring_status

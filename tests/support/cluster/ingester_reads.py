@@ -13,7 +13,7 @@ import redis
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.keys import write_queue
 from ingest.profiles.labels.selector import make_matcher, matchers_to_json
-from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
+from ingest.query_executor.messages import PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
 from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import marked_profile

@@ -11,7 +11,7 @@ import numpy as np
 from ulid import ULID
 
 from ingest.profiles.record.record import PushRecord
-from ingest.reading.messages import BlockRef
+from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.fs import escape_component
 from ingest.storage.head.head import Head

@@ -20,7 +20,7 @@ from ingest.releases.calls.counts import CallCounts
 from ingest.storage.head.head import Head
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.promql.scripts import LoadedSeries
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 #: CPU time that every process uses outside any call.

@@ -24,22 +24,29 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.administration.types import Actor
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
-from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.executor import execute_read_ahead
-from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, decode_request, encode_reply, encode_request
-from ingest.reading.slices import joined, sliced
+from ingest.query_executor.blocks import execute_on_blocks
+from ingest.query_executor.executor import execute_read_ahead
+from ingest.query_executor.messages import (
+    ReadReply,
+    ReadRequest,
+    decode_reply,
+    decode_request,
+    encode_reply,
+    encode_request,
+)
+from ingest.query_executor.slices import joined, sliced
 from ingest.storage.block.shipper import ship_block
 from ingest.wiring import compaction, once, processes, retention
 from tests.support.model.deployment import INGESTERS

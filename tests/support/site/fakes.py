@@ -47,7 +47,7 @@ from ingest.querier.types import (
     TimeSeries,
     UnavailableError,
 )
-from ingest.reading.progress import Progress
+from ingest.query_executor.progress import Progress
 from ingest.releases.analysis.comparison import Comparison, compare
 from tests.support.comparing.sides import side
 from tests.support.profiles.stack_model import Location, Stack, build_profile, plain

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from django.contrib.auth.models import User
 
 from ingest.adapters.write_path.redis_memory import PUSHES_BELOW, RedisMemory
-from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
 from ingest.time_units import NS_PER_HOUR

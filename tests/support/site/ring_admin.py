@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from ingest.administration.actions import RingActions
-from ingest.administration.ports import RingEntry
-from ingest.administration.types import (
+from ingest.operations.actions import RingActions
+from ingest.operations.ports import RingEntry
+from ingest.operations.types import (
     ActionOutcome,
     ActionResult,
     Actor,

@@ -19,7 +19,7 @@ from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.record import encode_record
-from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ingest.storage.block.shipper import Meta
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.pushes import Group, push, samples

@@ -32,10 +32,10 @@ from ingest.profiles.record.record import encode_record
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
-from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import ReadReply, ReadRequest
-from ingest.reading.slices import joined, sliced
+from ingest.query_executor.blocks import execute_on_blocks
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import ReadReply, ReadRequest
+from ingest.query_executor.slices import joined, sliced
 from ingest.retention.service import Retention
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import DISK, Files, escape_component

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from ingest.administration.identity import DELETIONS_FOLDER, BucketIdentity, DatabaseIdentity
 from ingest.backup.errors import BackupError
 from ingest.backup.generations import RETAINED_DAYS, read_generations
 from ingest.backup.restore import RestoreTarget, restore, restore_database
 from ingest.backup.service import BackupResult, BackupSource, back_up
+from ingest.operations.identity import DELETIONS_FOLDER, BucketIdentity, DatabaseIdentity
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import BucketError
 from tests.support.archive.stored import damage, merge, profile, upload

@@ -7,18 +7,18 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from ingest.attention.memory import MemoryCheck
-from ingest.attention.releases import judge_releases
-from ingest.attention.stalls import StallCheck
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
+from ingest.findings.memory import MemoryCheck
+from ingest.findings.releases import judge_releases
+from ingest.findings.stalls import StallCheck
 from ingest.profiles.calls import CPU_TIME
 from ingest.profiles.limits import Limits
 from ingest.releases.calls.counts import CallCounts
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.promql.scripts import LoadedSeries
-from tests.support.reading.demo_sources import demo_hour
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT
+from tests.support.querying.demo_sources import demo_hour
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
 TRACKING = [one for one in STREAMS if "fastapi_2.4.0" in one.kinds]
 #: What the finding about each route says, and the line that it links to.

@@ -13,7 +13,7 @@ from ingest.ingester.committer import WriteMessage
 from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
-from ingest.reading.messages import PartSelection, ReadOp, ReadRequest
+from ingest.query_executor.messages import PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import Meta
 from ingest.storage.files.errors import StorageError
 from tests.support.cluster.cluster import wait_for

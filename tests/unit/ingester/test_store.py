@@ -15,8 +15,8 @@ from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ingest.profiles.sample_filter import SampleFilter
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.storage.wal.format import SEGMENT_HEADER_BYTES
 from tests.soak.replay import MIB, Run, measure
 from tests.support.storage.pushes import ALWAYS, Group, Sample, plain, push, read_names

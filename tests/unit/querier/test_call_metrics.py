@@ -11,7 +11,7 @@ import pytest
 from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Range
 from ingest.storage.head.head import Head
-from tests.support.reading.memory_sources import TENANT, MemorySources
+from tests.support.querying.memory_sources import TENANT, MemorySources
 from tests.support.storage.pushes import Group, push, samples
 from tests.unit.querier.test_profile_metrics import END_MS, MINUTE_MS, evaluate_query
 

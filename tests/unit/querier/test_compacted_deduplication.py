@@ -11,9 +11,9 @@ from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET
 from ingest.querier.types import MissingSource
-from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.storage.parts.deletions import Deletion
-from tests.support.reading.compacting_cluster import OWNERS, TENANT, CompactingCluster, profile
+from tests.support.querying.compacting_cluster import OWNERS, TENANT, CompactingCluster, profile
 
 HOUR = 1000  #: any unit will do
 DAY = 24 * HOUR

@@ -12,12 +12,12 @@ import pytest
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.querier.costs import CostQuery, CostReport, cost_report
 from ingest.querier.types import Selection, UnavailableError
-from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts import costs
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.profiles.stack_model import Location
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, Sample
 
 HOUR_NS = HOUR_MS * 10**6

@@ -10,12 +10,12 @@ import pytest
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.ports import BUCKET, CanDoWithout
 from ingest.querier.types import Selection
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, push, samples
 
 START_MS = NOW_MS - HOUR_MS

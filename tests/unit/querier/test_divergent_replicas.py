@@ -16,8 +16,8 @@ from ingest.ingester.store import IngesterStore
 from ingest.profiles.record.acks import AckCode
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
 from tests.support.storage.stores import STORED, TENANT, TOO_OLD, Ingesters, payload
 
 MINUTE = 60 * 10**9

@@ -15,8 +15,8 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.types import MissingSource, UnavailableError
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part
 from ring.core.replication import ReplicaSet

@@ -11,8 +11,8 @@ from ingest.profiles.reasons import Reason
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.types import QueryRejectedError
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.head.view import HeadView
 from ingest.storage.parts.part import Part

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind, chosen_frames
 from tests.support.profiles.stack_model import Location, build_profile
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.storage.pushes import Group, Sample, read_names
 from tests.unit.querier.test_service import selection
 

@@ -15,9 +15,9 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, read_names, samples
 
 HEAP = (SampleType("inuse_space", "bytes"),)

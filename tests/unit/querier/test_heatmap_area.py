@@ -11,13 +11,13 @@ import pytest
 
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.querier.types import Selection, UnavailableError
-from ingest.reading.messages import ReadReply, ReadRequest
-from ingest.reading.slices import joined
+from ingest.query_executor.messages import ReadReply, ReadRequest
+from ingest.query_executor.slices import joined
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push, read_names, samples
 from tests.unit.querier.test_gauges import HEAP, querier_for
 from tests.unit.querier.test_service import selection

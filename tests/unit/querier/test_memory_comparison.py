@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from ingest.querier.types import Selection
 from ingest.releases.analysis.summary import functions_named, sentence
-from tests.support.attention.tenant import HEAP, MINUTE_MS, Tenant
-from tests.support.reading.memory_sources import NOW_MS, TENANT
+from tests.support.findings.tenant import HEAP, MINUTE_MS, Tenant
+from tests.support.querying.memory_sources import NOW_MS, TENANT
 
 MIB = 1 << 20
 BEFORE, AFTER, BOTH = range(60, 30, -1), range(30, 0, -1), range(60, 0, -1)

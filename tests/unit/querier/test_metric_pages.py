@@ -17,9 +17,9 @@ from ingest.promql.syntax import parse
 from ingest.querier import samples as querying
 from ingest.querier.samples import StoredSamples
 from ingest.querier.types import MissingSource, QueryResult, SourceReport, UnavailableError, accepting_gaps
-from ingest.reading import samples as reading
-from ingest.reading import slices
-from ingest.reading.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
+from ingest.query_executor import samples as reading
+from ingest.query_executor import slices
+from ingest.query_executor.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks

@@ -14,8 +14,8 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind, SampleFilt
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.points import heatmap_floors
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
-from ingest.reading.messages import HEATMAP_BUCKETS
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from ingest.query_executor.messages import HEATMAP_BUCKETS
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain
 
 START = NOW_MS - HOUR_MS

@@ -14,7 +14,7 @@ from ingest.promql.syntax import parse
 from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.time_units import MS_PER_HOUR
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 
 MINUTE_MS = 60_000

@@ -14,8 +14,8 @@ from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, MinimizedReads, ReadSet
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part
 from tests.support.storage.pushes import CPU, push, samples, view_of

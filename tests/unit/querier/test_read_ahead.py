@@ -15,10 +15,10 @@ from ingest.profiles.record.record import decode_stack_profile
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import CanDoWithout, MinimizedReads, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
-from ingest.reading import executor as read
-from ingest.reading.executor import execute_read_ahead
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
-from tests.support.reading.memory_sources import TENANT, MemorySources
+from ingest.query_executor import executor as read
+from ingest.query_executor.executor import execute_read_ahead
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
+from tests.support.querying.memory_sources import TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 
 ZONES = {"a": "zone-1", "b": "zone-2", "c": "zone-3"}

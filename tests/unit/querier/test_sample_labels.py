@@ -22,8 +22,8 @@ from ingest.querier.ports import BUCKET, BlockTotals, ReadSet
 from ingest.querier.rollups import RollupQuerier, StoredFlameGraphs
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, decode_reply, encode_reply
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, decode_reply, encode_reply
 from ingest.storage.block import writer
 from ingest.storage.block.open_blocks import META_BYTES, OpenBlocks
 from ingest.storage.block.reader import Block

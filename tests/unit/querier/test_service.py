@@ -17,7 +17,7 @@ from ingest.profiles.sample_filter import ExemplarKind
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

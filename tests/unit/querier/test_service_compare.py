@@ -11,9 +11,9 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import CanDoWithout
 from ingest.querier.types import Selection
-from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.releases.analysis.comparison import ComparisonVerdict
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

@@ -11,9 +11,9 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.types import Selection, UnavailableError
-from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, read_names
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

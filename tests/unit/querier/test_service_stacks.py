@@ -9,7 +9,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import QueryRejectedError, Selection
 from tests.support.profiles.stack_model import read_profile
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import DataStats, Extent, QueryCost, Selection
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, Sample, plain, samples
 
 MS = 1_000_000

@@ -10,7 +10,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.processes import process_name
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.types import Selection
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 
 HEAP = ProfileType("memory", "inuse_space", "bytes", "cpu", "nanoseconds")

@@ -15,7 +15,7 @@ from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, UnavailableError
 from tests.support.profiles.stack_model import Location, plain, read_profile, with_build_id
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, push
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

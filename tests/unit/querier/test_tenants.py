@@ -10,8 +10,8 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import NS_PER_HOUR
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
-from tests.support.reading.tenant_sources import TenantSources
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.tenant_sources import TenantSources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)

@@ -7,7 +7,7 @@ import pytest
 from ingest.profiles.calls import CPU_TIME
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import Selection
-from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 
 

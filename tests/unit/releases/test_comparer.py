@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.attention.releases import judge_releases
+from ingest.findings.releases import judge_releases
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.documents import handler_document
@@ -15,7 +15,7 @@ from ingest.releases.analysis.summary import caveat, sentence
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.comparing.traffic import CPU, Route, Traffic
-from tests.support.reading.memory_sources import TENANT
+from tests.support.querying.memory_sources import TENANT
 
 CART, SEARCH, MAIL = Route("/cart", 2, 21, queries=3), Route("/search", 2, 30, queries=1), Route("mail", 1, 40)
 ROUTES = (CART, SEARCH, MAIL)

@@ -12,15 +12,15 @@ from urllib.parse import parse_qsl, urlsplit
 import numpy as np
 import pytest
 
-from ingest.attention.releases import judge_releases, waiting_releases
 from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
+from ingest.findings.releases import judge_releases, waiting_releases
 from ingest.releases.analysis.documents import comparison_document
 from ingest.releases.calls.statistics import read_call_stats
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
-from tests.support.reading.memory_sources import TENANT
+from tests.support.querying.memory_sources import TENANT
 
 LIMIT, SECONDS = Limit("+", 2), 300
 LOAD, PARTNER = Work("load", 5, 1, 1, queries=1, library="execute"), Work("ask", 60, wait_ms=80, library="recv")

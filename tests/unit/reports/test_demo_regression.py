@@ -12,8 +12,8 @@ from ingest.reports.report import Reporter
 from ingest.reports.report_document import report_document
 from ingest.reports.usage import Period
 from ingest.reports.wording import Style, visible
-from tests.support.reading.demo_sources import demo_hour
-from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT
+from tests.support.querying.demo_sources import demo_hour
+from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
 CHECKOUT = STREAMS[:2]
 

@@ -14,7 +14,7 @@ from ingest.reports.usage import Period, UsageReader
 from ingest.reports.wording import Style, visible
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
-from tests.support.reading.memory_sources import NOW_MS, TENANT
+from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.support.site.fakes import MemoryQuerier
 from tests.unit.performance.test_overview import rolled_back
 

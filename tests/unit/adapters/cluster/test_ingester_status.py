@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.adapters.cluster.ingester_status import PeriodicWork, StatusSnapshot, parsed, report_from_status
-from ingest.administration.facts import IngesterReport, Service
+from ingest.operations.facts import IngesterReport, Service
 
 TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
 NOW_MS = 10_000_000

@@ -13,8 +13,8 @@ import pytest
 
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
 from ingest.profiles.record.record import decode_stack_profile
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError

@@ -9,7 +9,7 @@ import pytest
 from ingest.releases.calls.counts import CallSource, CountedCalls
 from ingest.releases.calls.steps import step_length_ms
 from tests.support.comparing.traffic import BACKGROUND_CORES, CPU, Route, Traffic
-from tests.support.reading.memory_sources import NOW_MS
+from tests.support.querying.memory_sources import NOW_MS
 
 SHOP, HOUR, STEP_MS = '{service_name="shop"}', (0, 3600), 120_000
 CART, SEARCH = Route("/cart", 0.6, 20, 30, 3), Route("/search", 0.3, 90)

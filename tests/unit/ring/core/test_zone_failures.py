@@ -19,8 +19,8 @@ from ingest.profiles.record.record import decode_record, iter_records
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
 from ingest.querier.types import MissingSource
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ring.core.replication import RingRejection
 from ring.core.states import WRITE

@@ -9,10 +9,10 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.sample_filter import SampleFilter
-from ingest.reading.blocks import execute_on_blocks
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest
-from ingest.reading.samples import OF_SAMPLES
+from ingest.query_executor.blocks import execute_on_blocks
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import PartSelection, ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.samples import OF_SAMPLES
 from ingest.storage.block.reader import Block
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.parts.deletions import Deletion

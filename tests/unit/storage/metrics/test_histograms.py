@@ -12,9 +12,9 @@ import msgspec
 import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
-from ingest.reading import samples as reading
-from ingest.reading.messages import ReadOp, ReadRequest, decode_reply, encode_reply
-from ingest.reading.samples import CallerTooOldError, decoded, execute_sample_read
+from ingest.query_executor import samples as reading
+from ingest.query_executor.messages import ReadOp, ReadRequest, decode_reply, encode_reply
+from ingest.query_executor.samples import CallerTooOldError, decoded, execute_sample_read
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity

@@ -13,8 +13,8 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record_columns import RecordError
-from ingest.reading.messages import ReadOp, ReadRequest
-from ingest.reading.samples import decoded, execute_sample_read
+from ingest.query_executor.messages import ReadOp, ReadRequest
+from ingest.query_executor.samples import decoded, execute_sample_read
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks

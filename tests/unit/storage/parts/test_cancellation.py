@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, check_wanted, reading_while
-from tests.support.reading.compacting_cluster import profile
+from tests.support.querying.compacting_cluster import profile
 from tests.support.storage.pushes import push
 
 PARTS = 10

@@ -11,8 +11,8 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
-from ingest.reading.executor import execute_read
-from ingest.reading.messages import (
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.messages import (
     PartSelection,
     ReadOp,
     ReadReply,

@@ -10,8 +10,8 @@ import pytest
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.columns import Labels
-from ingest.reading.executor import MAX_INSTANCES, execute_read
-from ingest.reading.messages import (
+from ingest.query_executor.executor import MAX_INSTANCES, execute_read
+from ingest.query_executor.messages import (
     PartSelection,
     ReadOp,
     ReadReply,

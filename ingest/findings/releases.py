@@ -1,0 +1,238 @@
+"""Detects slower releases by comparing each new release with its predecessor.
+
+A change in load alone causes no finding (see :mod:`ingest.releases.analysis`). Releases that no longer run are not
+reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+import msgspec
+
+from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, difference, endpoint, explore, service_page
+from ingest.findings.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.call_changes import HandlerChange, Measure
+from ingest.releases.analysis.call_summary import describe_handler
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.releases.analysis.summary import further_causes, sentence
+from ingest.releases.comparer import Comparer
+from ingest.releases.detection import Release, Releases
+from ingest.releases.status import release_status
+from ingest.text.units import counted
+from ingest.time_units import MS_PER_MINUTE
+
+#: The comparison includes at least this much time before the start of a release.
+_BEFORE_MS: Final = 60 * MS_PER_MINUTE
+#: How long a slower release is reported, unless a newer release follows.
+_REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
+#: In this period, a release is found even if the service's first release ran for only a minute.
+_RECENT_MS: Final = 40 * MS_PER_MINUTE
+#: Maximum number of routes and tasks of one release that are listed.
+_MOST_LISTED: Final = 20
+
+#: Takes a PromQL expression and a label, and returns a chart that ends now.
+Draw = Callable[[str, str], Sparkline | None]
+
+
+class ReleaseAssessment(msgspec.Struct, frozen=True):
+    """The latest comparison result for a release."""
+
+    service: str
+    first_seen_ms: int
+    profiles: int  #: the release's number of profiles at the last comparison; 0 before the first
+    finding: Finding | None = None
+    is_withdrawn: bool = False  #: the release no longer runs, so its finding is not shown
+    #: The findings after the first. Separate from ``finding``, which earlier versions read.
+    further: tuple[Finding, ...] = ()
+    before: str = ""  #: the previous release
+    is_waiting: bool = False  #: the release is too young, or has too few profiles for a verdict
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """The findings to show."""
+        return (self.finding, *self.further) if self.finding and not self.is_withdrawn else ()
+
+
+class WaitingRelease(NamedTuple):
+    """A release that has no verdict yet."""
+
+    service: str
+    release: str
+    text: str
+
+
+def waiting_releases(known: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[WaitingRelease]:
+    """Yield the releases that wait for their verdict, each with the reason."""
+    for key, one in sorted(known.items()):
+        if one.is_waiting:
+            value = _release_of(key, one).value
+            minutes = RELEASE_MINUTES - (now_ms - one.first_seen_ms) // MS_PER_MINUTE
+            when = f"in {counted(minutes, 'minute')}" if minutes > 0 else "shortly"
+            when = "once there are enough profiles" if one.profiles else when
+            yield WaitingRelease(
+                one.service, value, f"{one.service} {value} will be compared with {one.before} {when}."
+            )
+
+
+def slower(found: Comparison) -> Comparison | None:
+    """Reduce a comparison to the routes, tasks and functions that got slower, largest change first.
+
+    Returns None if nothing got slower, or if the verdict is ``unsure``.
+    """
+    grown = [one for one in found.findings if one.is_cause and one.code_points >= LEAST_POINTS]
+    handlers = tuple(one for one in found.handlers or () if one.is_worse)
+    if found.verdict is ComparisonVerdict.UNSURE or not (grown or handlers):
+        return None
+    return replace(found, findings=tuple(sorted(grown, key=lambda one: -one.code_points)), moved=(), handlers=handlers)
+
+
+def judge_releases(
+    querier: Querier,
+    comparer: Comparer,
+    releases: Releases,
+    draw: Draw,
+    tenant: str,
+    label: str,
+    now_ms: int,
+    known: Mapping[str, ReleaseAssessment],
+    matchers: tuple[Matcher, ...] = (),
+) -> dict[str, ReleaseAssessment]:
+    """Assess the releases of the services that ``matchers`` select. The result is keyed by service and version.
+
+    A release is compared again whenever its number of profiles has doubled, because more profiles give a more reliable
+    result and some profiles arrive late. Raises QueryRejectedError and UnavailableError.
+    """
+    start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
+    found = dict(known)
+    types = [one for one in whole(querier.profile_types((tenant,), start_ms, now_ms)) if one.is_cpu_time]
+    recent = [Selection((tenant,), matchers, one, start_ms, now_ms) for one in types]
+    for every in recent:
+        begun = whole(releases.of(every, label)) or whole(
+            releases.successions(replace(every, start_ms=now_ms - _RECENT_MS), label)
+        )
+        # A release may restart after a rollback: use its latest start.
+        for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():
+            last = found.get(key)
+            if last is None or last.first_seen_ms < start_ms:
+                last = ReleaseAssessment(release.service_name, 0, 0, is_waiting=True)
+            found[key] = msgspec.structs.replace(last, first_seen_ms=release.first_seen_ms, before=release.before)
+
+    def assessed(release: Release, last: ReleaseAssessment) -> ReleaseAssessment:
+        is_due = last.before and start_ms <= release.first_seen_ms and not _is_young(last, now_ms)
+        for one, every in zip(types, recent, strict=True) if is_due else ():
+            before, after = _sides(one, release, label, tenant, now_ms)
+            if (profiles := whole(querier.count(after))) >= max(1, 2 * last.profiles):
+                comparison, findings = whole(comparer.compare(before, after, LEAST_POINTS / 100)), []
+                if (grown := slower(comparison)) is not None:
+                    is_rollback = release_status(querier, every, label, release).is_rollback
+                    findings = list(_ReleaseFindings(release, is_rollback, before, after).of(grown, draw))
+                last = msgspec.structs.replace(
+                    last,
+                    profiles=profiles,
+                    finding=findings[0] if findings else None,
+                    further=tuple(findings[1:]),
+                    is_waiting=comparison.verdict is ComparisonVerdict.UNSURE,
+                )
+        has_stopped = bool(last.finding or last.is_waiting) and any(
+            release_status(querier, every, label, release).is_withdrawn for every in recent
+        )
+        is_waiting = last.is_waiting and not has_stopped and release.first_seen_ms >= start_ms
+        return msgspec.structs.replace(last, is_withdrawn=has_stopped, is_waiting=is_waiting)
+
+    return {key: assessed(_release_of(key, one), one) for key, one in _current(found, now_ms)}
+
+
+def _release_of(key: str, one: ReleaseAssessment) -> Release:
+    return Release(one.service, key.removeprefix(f"{one.service}\0"), one.first_seen_ms, one.before)
+
+
+def _is_young(one: ReleaseAssessment, now_ms: int) -> bool:
+    # The start of a release is known only to a step, so a release that was compared could seem young again.
+    return not one.profiles and now_ms - one.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE
+
+
+def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tuple[str, ReleaseAssessment]]:
+    """Yield each service's newest release that is old enough to compare, and its newest release that is not."""
+    by_age = sorted(found.items(), key=lambda item: item[1].first_seen_ms)
+    for key, one in {(one.service, _is_young(one, now_ms)): (key, one) for key, one in by_age}.values():
+        if 0 <= now_ms - one.first_seen_ms < _REPORTED_MS:
+            yield key, one
+
+
+def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
+    """Yield two selections with the same time range: first the previous release, then ``release``."""
+    start_ms = release.first_seen_ms - max(_BEFORE_MS, now_ms - release.first_seen_ms)
+    for value in (release.before, release.value):
+        matchers = Matcher(LABEL_SERVICE_NAME, "=", release.service_name), Matcher(label, "=", value)
+        yield Selection((tenant,), matchers, one, start_ms, now_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class _ReleaseFindings:
+    """Builds the findings about one release."""
+
+    release: Release
+    is_rollback: bool
+    before: Selection
+    after: Selection
+
+    def of(self, found: Comparison, draw: Draw) -> Iterator[Finding]:
+        """Yield a finding for each worse route or task, and one for the functions that these do not explain."""
+        handlers = found.handlers or ()
+        yield from (self._of_handler(one, len(handlers)) for one in handlers[:_MOST_LISTED])
+        if causes := further_causes(found):
+            yield self._of_functions(replace(found, findings=tuple(causes), handlers=()), draw)
+
+    def _title(self, change: str, names_release: bool) -> str:
+        service, value = self.release.service_name, self.release.value
+        if self.is_rollback:
+            return f"{service} was rolled back from {self.release.before} to {value} and {change}"
+        return f"{service} {value} {change}" if names_release else f"{service} {change}"
+
+    def _of_handler(self, one: HandlerChange, count: int) -> Finding:
+        service, from_ms = self.release.service_name, self.after.start_ms
+        releases = {"release": self.release.value, "baseline": self.release.before}
+        is_failing = one.signs.get(Measure.FAILURES) == 1
+        path = overview = service_page(service, from_ms, tab="releases", **releases)
+        if one.handler.name:
+            site = one.cause.site if one.cause else None
+            path = endpoint(service, one.handler, site, from_ms, **releases, show="failed" * is_failing)
+        sides = (
+            replace(sel, matchers=(*sel.matchers, *one.handler.exact_matchers)) for sel in (self.before, self.after)
+        )
+        more = [Link(f"Compare with {self.release.before}", difference(*sides))]
+        more += [Link(f"All {count} routes and tasks that got worse", overview)] * (count > _MOST_LISTED)
+        title = self._title("got worse" if is_failing else "got slower", names_release=False)
+        return Finding(
+            kind=FindingKind.RELEASE,
+            subject="\0".join((service, self.release.value, *one.handler)),
+            text=f"{title}: {describe_handler(one, self.release.value)}",
+            path=path,
+            since_ms=self.release.first_seen_ms,
+            size=one.points,
+            more=tuple(more),
+            is_failing=is_failing,
+        )
+
+    def _of_functions(self, found: Comparison, draw: Draw) -> Finding:
+        kind, function = self.after.profile_type, found.findings[0].function
+        assert kind is not None
+        about = (*self.after.matchers, Matcher("function", "=", function), Matcher("profile_type", "=", kind.id))
+        return Finding(
+            kind=FindingKind.RELEASE,
+            subject=f"{self.release.service_name}\0{self.release.value}",
+            text=f"{self._title('got slower', names_release=True)}: {sentence(found, kind, LEAST_POINTS / 100)}",
+            path=explore(self.after, self.release.first_seen_ms, function=function),
+            since_ms=self.release.first_seen_ms,
+            size=found.findings[0].code_points,
+            chart=draw(f"max(profile_function_share{selector_text(about)})", f"share of {function}"),
+            more=(Link(f"Compare with {self.release.before}", difference(self.before, self.after)),),
+        )

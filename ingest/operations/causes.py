@@ -1,0 +1,229 @@
+"""Describes each problem of an installation and its remedy. All pages and commands show these same messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from ingest.operations.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
+from ingest.text.units import counted
+from ring.core.desc import MAIN_REDIS
+from ring.core.findings import Severity, placement_findings
+from ring.core.replication import min_success
+
+#: Maximum number of names listed in a message. The rest are only counted.
+_MAX_NAMED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class HealthCause:
+    """One problem that affects the health status."""
+
+    kind: str  #: identifies the problem together with `ingesters`; `text` may change on every check
+    text: str
+    advice: str  #: refers to a command or a page
+    ingesters: tuple[str, ...] = ()
+    passes: bool = False  #: whether it is expected to resolve itself
+
+
+#: Advice for an ingester that rejects pushes because its disk is full or broken.
+DISK_ADVICE = "Free up space on the disk, or replace the disk. PHLARE_MIN_FREE_DISK_BYTES sets the minimum free space."
+
+#: Singular text, plural text and advice for each condition. UNREACHED ingesters are reported with their Redis instead.
+_OF_INGESTERS = {
+    Condition.STARTING: (
+        "is starting and replaying its WAL",
+        "are starting and replaying their WALs",
+        "See /ring for the progress.",
+    ),
+    Condition.SILENT: (
+        "has sent no heartbeat for over {silence:g} s",
+        "have sent no heartbeat for over {silence:g} s",
+        'Start {first} again; if it will not come back, run "phlareweb ring forget {first}".',
+    ),
+    Condition.JOINING: ("is joining the ring", "are joining the ring", "See /ring for the progress."),
+    Condition.LEAVING: (
+        "is leaving the ring",
+        "are leaving the ring",
+        "Start {first} again if it should not have been stopped.",
+    ),
+    Condition.READ_ONLY: (
+        "is read-only",
+        "are read-only",
+        'Run "phlareweb ring read-only {first} --off", or use Read-write on /ring.',
+    ),
+    Condition.REJECTING: ("stores no pushes", "store no pushes", DISK_ADVICE),
+    Condition.CUT_OFF: (
+        "gets no pushes",
+        "get no pushes",
+        "Check PHLARE_QUEUE_REDIS_URLS of {first}, and its network.",
+    ),
+    Condition.BEHIND: (
+        "cannot keep up with its pushes",
+        "cannot keep up with their pushes",
+        'Run "phlareweb queues", and check the disk and CPU load of {first}.',
+    ),
+}
+_PASSING = frozenset({Condition.STARTING, Condition.JOINING})
+#: Conditions that the operator caused on purpose. They are reported only if writes get too few replicas.
+_WANTED = frozenset({Condition.JOINING, Condition.LEAVING, Condition.READ_ONLY})
+
+_OF_SERVICES = {
+    Service.REDIS: ("Redis does not respond.", "Start it, or correct PHLARE_REDIS_URL."),
+    Service.DATABASE: ("The database does not respond.", "Start it, or correct PHLARE_DATABASE_URL."),
+    Service.BUCKET: (
+        "The bucket cannot be used, so queries find only what ingesters still hold.",
+        "See /status for the error, and check the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
+    ),
+    Service.WORKER: (
+        "No worker is available to run periodic tasks or read blocks from the bucket.",
+        "Start a worker. If /status shows that the existing workers are busy, add more.",
+    ),
+    Service.BEAT: (
+        "Periodic tasks, such as retention and alerts, are not being scheduled.",
+        "Start beat, Celery's scheduler; see docs/how-to/operations.md.",
+    ),
+}
+
+#: The problem description and the advice for each fault of a Redis that holds push queues.
+_OF_REDISES = {
+    RedisFaultKind.AWAY: (
+        "Redis {name} does not respond, so no pushes reach {ingesters}.",
+        "Start that Redis server (it needs no previous data), or correct {variable}.",
+    ),
+    RedisFaultKind.FULL: (
+        "Redis {name} is nearly full, so no pushes reach {ingesters}.",
+        'Run "phlareweb queues" to find the ingester with a backlog.',
+    ),
+    RedisFaultKind.UNKNOWN: (
+        "Redis {name} is not configured in this process, so pushes for {ingesters} are sent through the "
+        "main Redis instead.",
+        "Restart this process with {name} listed in {variable}.",
+    ),
+}
+
+
+def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
+    """Yield the installation's problems. Problems that this process observes directly come first.
+
+    ``found`` maps each ingester that has a problem to its condition. ``lacks_copies`` is true if pushes get fewer
+    replicas than configured.
+    """
+    for message in facts.unprepared:
+        yield HealthCause(
+            "unprepared", message, "If this persists, check the log of this web process.", passes=facts.is_young
+        )
+    yield from _of_services(facts)
+    yield from _of_storage(facts)
+    if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
+        return  # the ingesters' state is stale or not loaded yet
+    if facts.is_redis_full:
+        yield HealthCause(
+            "redis-full", "Redis is nearly full.", 'Run "phlareweb queues" to find the ingester with a backlog.'
+        )
+    yield from _of_redises(facts)
+    yield from _of_shape(facts)
+    for condition in _OF_INGESTERS:
+        names = tuple(name for name, its in found.items() if its is condition)
+        if names and (lacks_copies or condition not in _WANTED):
+            yield from _of_ingesters(facts, condition, names)
+
+
+def _of_services(facts: HealthFacts) -> Iterator[HealthCause]:
+    for service in facts.away:
+        text, advice = _OF_SERVICES[service]
+        yield HealthCause(service.value, text, advice, passes=facts.is_young)
+
+
+def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
+    """Yield the problems of the stored data. Yield nothing while the bucket, the database or Redis is unavailable."""
+    storage = facts.storage
+    if not facts.away.keys().isdisjoint((Service.BUCKET, Service.DATABASE, Service.REDIS)):
+        return
+    if storage.incident is not None:
+        yield HealthCause(storage.incident.value, storage.incident.message, storage.incident.advice)
+        if storage.incident.is_about_bucket:
+            return
+    if storage.is_recovering:
+        text = "The catalogue is out of date compared with the bucket, so queries may fail or lack data."
+        yield HealthCause(
+            "recovering",
+            text,
+            "A worker will rebuild the catalogue. If the problem persists, see the worker's log.",
+            passes=facts.is_young,
+        )
+    if storage.damaged:
+        yield damaged_blocks_cause(storage.damaged)
+    if failing := tuple(sorted(name for name, report in facts.reports.items() if report.upload_problem)):
+        yield HealthCause(
+            "uploads",
+            f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.",
+            f'See /status for the error; after the repair, "phlareweb ring flush {failing[0]} --wait" retries at once.',
+            failing,
+        )
+
+
+def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
+    """Return a HealthCause that describes one or more damaged blocks."""
+    return HealthCause(
+        "damaged-blocks",
+        f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
+        'Restore the blocks\' folders from a backup, or exclude a block with "phlareweb catalogue set-aside BLOCK".',
+    )
+
+
+def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
+    """Yield the faults of the Redis servers that hold push queues.
+
+    Also report any server that is a single point of failure for pushes.
+    """
+    rules = facts.ring.rules
+    spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
+    for name in sorted({one.queue_redis for one in facts.ring.instances}):
+        members = [one for one in facts.ring.instances if one.queue_redis == name]
+        names = tuple(one.id for one in members)
+        if (fault := facts.redis_faults.get(name)) is not None:
+            variable = "PHLARE_REDIS_URL" if name == MAIN_REDIS else "PHLARE_QUEUE_REDIS_URLS"
+            text, advice = (
+                part.format(name=name, ingesters=_named(names), variable=variable)
+                for part in _OF_REDISES[fault.trouble]
+            )
+            yield HealthCause(
+                f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is RedisFaultKind.AWAY
+            )
+        # With zone awareness a series has one replica per zone; without it, one per ingester.
+        domains = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
+        if name != MAIN_REDIS and 0 < spare_copies < len(domains):
+            yield HealthCause(
+                f"redis-layout {name}",
+                f"Pushes fail if Redis {name} is lost, because it hosts the queues of {_named(sorted(domains))}.",
+                "Give each zone its own Redis; see docs/explanation/scale.md.",
+            )
+
+
+def _named(names: Sequence[str]) -> str:
+    return ", ".join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else "")
+
+
+def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
+    """Yield problems with the number of ingesters and zones."""
+    ring = facts.ring
+    if ring.is_empty:
+        advice = "Start ingesters; see docs/how-to/deployment.md."
+        yield HealthCause("empty", "No ingester has joined the ring.", advice, passes=facts.is_young)
+        return
+    for finding in placement_findings(ring.rules, [one.zone for one in ring.instances]):
+        if finding.weight is not Severity.NOTICE:
+            advice = "Start ingesters in as many zones as there are replicas, or lower PHLARE_REPLICATION_FACTOR."
+            yield HealthCause("shape", finding.sentence, advice, passes=facts.is_young)
+
+
+def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
+    one, several, advice = _OF_INGESTERS[condition]
+    text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
+    if condition is Condition.REJECTING:  # the reason differs per ingester
+        text = " ".join([text, *(facts.reports[name].rejection for name in names[:_MAX_NAMED])])
+    if condition is Condition.CUT_OFF:
+        text = f"{text} {names[0]}: {facts.reports[names[0]].queue_problem}"
+    passes = condition in _PASSING or (facts.is_young and condition in (Condition.SILENT, Condition.CUT_OFF))
+    yield HealthCause(condition.value, text, advice.format(first=names[0]), names, passes)

@@ -1,0 +1,171 @@
+"""A snapshot of the facts that determine an installation's health, and the ingester conditions derived from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from ingest.operations.identity import Incident
+from ring.core.desc import MAIN_REDIS, Instance
+from ring.core.hashring import Snapshot
+from ring.core.states import InstanceState
+
+
+class Service(StrEnum):
+    """The components other than ingesters."""
+
+    REDIS = "redis"
+    DATABASE = "database"
+    BUCKET = "bucket"
+    WORKER = "worker"  #: reads blocks from the bucket and runs periodic tasks
+    BEAT = "beat"  #: schedules periodic tasks
+
+
+@dataclass(frozen=True, slots=True)
+class IngesterReport:
+    """An ingester's latest status, and whether its queue is backlogged."""
+
+    is_starting: bool = False
+    rejection: str = ""  #: why it rejects pushes; empty if it accepts them
+    rejecting_since_ms: int | None = None
+    is_behind: bool = False  #: its queue is so long that distributors do not wait for its acks
+    queue_problem: str = ""  #: why it cannot read its queue on its own Redis
+    upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
+
+
+EMPTY_REPORT = IngesterReport()
+
+
+class RedisFaultKind(StrEnum):
+    """The reasons why a Redis that holds push queues can fail to deliver pushes."""
+
+    AWAY = "away"
+    FULL = "full"
+    UNKNOWN = "unknown"  #: not configured in this process, which uses the main Redis instead
+
+
+@dataclass(frozen=True, slots=True)
+class RedisFault:
+    """A fault of one Redis that holds push queues."""
+
+    trouble: RedisFaultKind
+    since_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Shards:
+    """The tenant shard that the health check uses to test whether writes are possible."""
+
+    tenant: str = ""
+    size: int = 0  #: number of ingesters in the shard; 0 means all
+    has_others: bool = False  #: whether some tenants have smaller shards
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedBlock:
+    """A block in the bucket that cannot be read."""
+
+    name: str  #: its ULID, or its folder if the catalogue has no row for it
+    folder: str
+    reason: str
+    is_only_copy: bool = True  #: false if other ingesters have uploaded replicas of its profiles
+
+    @property
+    def ulid(self) -> str:
+        """The id of the block."""
+        return self.folder.rpartition("/")[2]
+
+
+@dataclass(frozen=True, slots=True)
+class StorageFacts:
+    """Problems with the stored data, such as damaged blocks. Outages of the bucket or the database are tracked
+    elsewhere.
+    """
+
+    incident: Incident | None = None
+    is_recovering: bool = False  #: the catalogue is older than the bucket
+    damaged: tuple[DamagedBlock, ...] = ()
+
+    @property
+    def fails_queries(self) -> bool:
+        """Whether queries that need the bucket may fail."""
+        lacks_bucket = self.incident is not None and self.incident.is_about_bucket
+        return lacks_bucket or self.is_recovering or any(block.is_only_copy for block in self.damaged)
+
+
+@dataclass(frozen=True, slots=True)
+class HealthFacts:
+    """The input for computing the health status. Times are Unix milliseconds."""
+
+    ring: Snapshot
+    now_ms: int  #: by the ring's clock, which stops while Redis is unavailable
+    silence_ms: int  #: heartbeat age at which an instance counts as unhealthy
+    reports: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by ingester id
+    away: Mapping[Service, int | None] = field(default_factory=dict)  #: unavailable services, and since when
+    is_redis_full: bool = False  #: if so, pushes are rejected
+    shards: Shards = Shards()
+    unprepared: tuple[str, ...] = ()  #: why this process cannot serve requests yet
+    #: this process started recently and has never seen a healthy state, so other processes may still be starting
+    is_young: bool = False
+    redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
+    storage: StorageFacts = StorageFacts()
+
+    def is_reached(self, one: Instance) -> bool:
+        """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""
+        name = one.queue_redis
+        if name in self.redis_faults and self.redis_faults[name].trouble is RedisFaultKind.UNKNOWN:
+            name = MAIN_REDIS
+        return name not in self.redis_faults and not (name == MAIN_REDIS and Service.REDIS in self.away)
+
+
+class Condition(StrEnum):
+    """Reasons why a ring member does not store pushes.
+
+    Some of these conditions also prevent the member from serving queries.
+    """
+
+    STARTING = "starting"
+    SILENT = "silent"
+    JOINING = "joining"
+    LEAVING = "leaving"
+    READ_ONLY = "read-only"
+    REJECTING = "refusing"
+    UNREACHED = "unreached"  #: the Redis with its queue is down or full
+    CUT_OFF = "cut-off"  #: the Redis with its queue works, but the ingester cannot read from it
+    BEHIND = "behind"
+
+
+#: Conditions in which an ingester serves no queries, even if the ring still lists it as readable.
+MUTE = frozenset({Condition.STARTING, Condition.SILENT})
+#: Conditions in which an ingester is sent pushes but does not store them. In all other conditions, no pushes are sent
+#: to the ingester.
+NOT_STORING = MUTE | {Condition.REJECTING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
+
+_JOINING = (InstanceState.PENDING, InstanceState.JOINING)
+
+
+def conditions(facts: HealthFacts) -> dict[str, Condition]:
+    """Return the condition of each ring member that has a problem, by id."""
+    found = {one.id: _condition(one, facts) for one in facts.ring.instances}
+    return {name: condition for name, condition in found.items() if condition is not None}
+
+
+def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
+    report = facts.reports.get(one.id, EMPTY_REPORT)
+    if not one.is_fresh(facts.now_ms, facts.silence_ms):
+        # An ingester reports that it is starting while it replays its WAL. Heartbeats begin only afterwards.
+        return Condition.STARTING if report.is_starting else Condition.SILENT
+    if one.state in _JOINING:
+        return Condition.JOINING
+    if one.state is InstanceState.LEAVING:
+        return Condition.LEAVING
+    if one.read_only:
+        return Condition.READ_ONLY
+    if report.rejection:
+        return Condition.REJECTING
+    if not facts.is_reached(one):
+        return Condition.UNREACHED
+    if report.queue_problem:
+        return Condition.CUT_OFF
+    return Condition.BEHIND if report.is_behind else None

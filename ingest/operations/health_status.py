@@ -1,0 +1,229 @@
+"""Computes the health status that all pages and commands show.
+
+The status says whether pushes and queries work. If they fail, it also says since when, why, and what to do.
+
+The status is a pure function of the health facts. It uses the same availability rules as the ring's writers and readers
+(:mod:`ring.core.availability`), so it matches the outcome of a real push.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, replace
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Any
+
+from ingest.operations.causes import HealthCause, causes_of
+from ingest.operations.facts import MUTE, NOT_STORING, Condition, HealthFacts, Service, conditions
+from ring.core.availability import Coverage, WriteShares, may_lose_a_shard, read_extent, write_shares
+from ring.core.desc import Instance, RingDesc
+from ring.core.tenant_shards import write_shard
+
+
+class HealthState(StrEnum):
+    """The overall state of an installation."""
+
+    OK = "ok"
+    STARTING = "starting"  #: all problems are expected to resolve themselves
+    DEGRADED = "degraded"  #: there is a problem, but at least some pushes and queries work
+    DOWN = "down"  #: all pushes fail, or all queries fail
+
+
+_TITLES = {
+    HealthState.OK: "Healthy",
+    HealthState.STARTING: "Starting",
+    HealthState.DEGRADED: "Degraded",
+    HealthState.DOWN: "Down",
+}
+_QUERIES = {Coverage.ALL: "queries are answered", Coverage.SOME: "some queries fail", Coverage.NONE: "all queries fail"}
+
+
+@dataclass(frozen=True, slots=True)
+class HealthStatus:
+    """Whether pushes and queries work, and the causes of any problems."""
+
+    state: HealthState
+    pushes: Coverage  #: whether all, some or no pushes are accepted
+    queries: Coverage  #: whether all, some or no queries succeed
+    summary: str
+    causes: tuple[HealthCause, ...] = ()
+    since_ms: int | None = None  #: Unix time at which this state began; None if healthy or unknown
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether a load balancer may send pushes. This is also true if only some pushes fail, because a retry may
+        succeed.
+        """
+        return self.pushes is not Coverage.NONE
+
+    @property
+    def news(self) -> str:
+        """A key for deduplicating log entries. The key changes only when a problem appears or is resolved.
+
+        The key is empty if the state is OK. Messages are not part of the key, because the numbers in them change on
+        every check.
+        """
+        causes = [f"{cause.kind} {' '.join(cause.ingesters)}" for cause in self.causes]
+        return "" if self.state is HealthState.OK else "; ".join([self.state, self.pushes, self.queries, *causes])
+
+    @property
+    def lines(self) -> tuple[str, ...]:
+        """The status for display: a summary, then one line per cause with its advice."""
+        state = "Starting. " if self.state is HealthState.STARTING else ""
+        since = "" if self.since_ms is None else f" Since {_shown(self.since_ms)}."
+        return f"{state}{self.summary}{since}", *(f"{cause.text} {cause.advice}" for cause in self.causes)
+
+    @property
+    def title(self) -> str:
+        """A short label for page headers."""
+        if self.state is not HealthState.DOWN or self.pushes is self.queries:
+            return _TITLES[self.state]
+        return "Pushes fail" if self.pushes is Coverage.NONE else "Queries fail"
+
+    @property
+    def problems(self) -> list[str]:
+        """The same text as `lines` if there are problems, and an empty list if there are none."""
+        return list(self.lines) if self.causes else []
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the status as JSON-serializable values."""
+        return {**asdict(self), "title": self.title, "lines": list(self.lines)}
+
+
+def judge(facts: HealthFacts) -> HealthStatus:
+    """Compute the health status from the facts."""
+    verdict = _judge(facts)
+    return verdict if verdict.state is HealthState.OK else replace(verdict, since_ms=_since(facts, verdict))
+
+
+def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
+    """Predict the health status after a change to the ring.
+
+    Assumes that the ingesters in `read_only` become read-only, and that the ingesters in `stopped` leave the ring.
+    """
+    members = [one for one in facts.ring.instances if one.id not in stopped]
+    return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
+
+
+def _judge(facts: HealthFacts) -> HealthStatus:
+    found = conditions(facts)
+    shares = write_shares(
+        write_shard(facts.ring, facts.shards.tenant, facts.shards.size), facts.now_ms, _in(found, NOT_STORING)
+    )
+    causes = tuple(causes_of(facts, found, lacks_copies=shares.whole < 1.0))
+    pushes, queries = _pushes(facts, found, shares), _queries(facts, found)
+    if causes and all(cause.passes for cause in causes):
+        state = HealthState.STARTING
+    elif Coverage.NONE in (pushes, queries):
+        state = HealthState.DOWN
+    else:
+        state = HealthState.DEGRADED if causes else HealthState.OK
+    return HealthStatus(state, pushes, queries, f"{_describe_pushes(pushes, shares)}, {_QUERIES[queries]}.", causes)
+
+
+def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteShares) -> Coverage:
+    if facts.unprepared or facts.is_redis_full:
+        return Coverage.NONE
+    if shares.extent is Coverage.ALL and facts.shards.has_others:
+        is_at_risk = may_lose_a_shard(facts.ring, facts.now_ms, _in(found, NOT_STORING))
+        return Coverage.SOME if is_at_risk else Coverage.ALL
+    return shares.extent
+
+
+def _describe_pushes(pushes: Coverage, shares: WriteShares) -> str:
+    match pushes:
+        case Coverage.ALL:
+            return f"Pushes are accepted{' with fewer replicas than configured' if shares.whole < 1.0 else ''}"
+        case Coverage.SOME if shares.writable < 1.0:
+            part = 1 - shares.writable
+            return f"Pushes of {f'{part * 100:.3g}' if part >= 0.001 else 'under 0.1'} % of the series are rejected"
+        case Coverage.SOME:
+            return "Pushes of some tenants may be rejected"
+        case Coverage.NONE:
+            return "All pushes are rejected"
+
+
+def _queries(facts: HealthFacts, found: Mapping[str, Condition]) -> Coverage:
+    if facts.unprepared or not facts.away.keys().isdisjoint((Service.REDIS, Service.DATABASE)):
+        return Coverage.NONE
+    extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE))
+    lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
+    return Coverage.SOME if lacks_blocks and extent is Coverage.ALL else extent
+
+
+def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozenset[str]:
+    return frozenset(name for name, condition in found.items() if condition in wanted)
+
+
+# ------------------------------------------------------------------------------------------------------------- since
+
+
+def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
+    """Return the time at which the current status began, or None if no known failure explains the status.
+
+    The time is found by a binary search over past states. The state at a past time is reconstructed from those current
+    failures that had begun by then. Failures that have since been repaired are ignored. The reconstructed health
+    therefore only gets worse over time, as the binary search requires.
+    """
+
+    def is_as_now(at_ms: int) -> bool:
+        then = _judge(_as_of(facts, at_ms))
+        return (then.state, then.pushes, then.queries) == (verdict.state, verdict.pushes, verdict.queries)
+
+    times_ms = sorted(_failure_times(facts))
+    if not times_ms or is_as_now(times_ms[0] - 1):
+        return None
+    return times_ms[bisect_left(times_ms, True, hi=len(times_ms) - 1, key=is_as_now)]
+
+
+def _failure_times(facts: HealthFacts) -> set[int]:
+    """Return the known start times of the current failures."""
+    found = conditions(facts)
+    broken = [one for one in facts.ring.instances if one.id in found]
+    times_ms = {one.heartbeat_ms + facts.silence_ms + 1 for one in broken if found[one.id] in MUTE}
+    times_ms |= {one.read_only_updated_ms for one in broken if one.read_only}
+    times_ms |= {facts.reports[name].rejecting_since_ms or 0 for name in _in(found, (Condition.REJECTING,))}
+    times_ms |= {since_ms or 0 for since_ms in facts.away.values()}
+    times_ms |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
+    return times_ms - {0}
+
+
+def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
+    """Return the facts without the failures that began after `at_ms`."""
+
+    def was_so(since_ms: int | None) -> bool:
+        return since_ms is None or since_ms <= at_ms
+
+    members = facts.ring.instances
+    read_only = {one.id for one in members if one.read_only and one.read_only_updated_ms <= at_ms}
+    reports = {
+        name: report if was_so(report.rejecting_since_ms) else replace(report, rejection="")
+        for name, report in facts.reports.items()
+    }
+    # If a Redis is down, its ingesters' queue errors are only a consequence.
+    reports |= {
+        one.id: replace(reports[one.id], queue_problem="")
+        for one in members
+        if one.id in reports and not facts.is_reached(one)
+    }
+    outages = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
+    faults = {name: fault for name, fault in facts.redis_faults.items() if was_so(fault.since_ms)}
+    then = _with_read_only(facts, members, read_only)
+    return replace(then, now_ms=min(facts.now_ms, at_ms), reports=reports, away=outages, redis_faults=faults)
+
+
+def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
+    """Return the health facts for a hypothetical ring that consists of ``members``.
+
+    In that ring, exactly the members listed in ``read_only`` are read-only.
+    """
+    changed = [
+        one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
+    ]
+    return replace(facts, ring=facts.ring.updated(RingDesc.of(changed)))
+
+
+def _shown(at_ms: int) -> str:
+    return datetime.fromtimestamp(at_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -1,0 +1,94 @@
+"""Refreshes the health status in the background, so that reading the status needs no I/O. Logs each change once."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import replace
+
+import structlog
+
+from ingest.operations.facts import HealthFacts
+from ingest.operations.health_status import HealthState, judge
+
+log = structlog.get_logger(__name__)
+
+#: Minimum interval between checks.
+PERIOD_SECONDS = 2.0
+#: The interval is also at least this multiple of the CPU time of one check. With a thousand ingesters, a check can take
+#: a second.
+_INTERVAL_PER_CHECK_TIME = 10
+
+
+class HealthWatch:
+    """Checks health in a background thread. Call ``start`` once; any thread may then read `facts` and `verdict`."""
+
+    def __init__(
+        self,
+        collect: Callable[[], HealthFacts],
+        first: HealthFacts,
+        speaks: Callable[[], bool] = lambda: True,
+        prepare: Callable[[], None] = lambda: None,
+        period_seconds: float = PERIOD_SECONDS,
+        cpu_seconds: Callable[[], float] = time.thread_time,
+    ) -> None:
+        """Create the watcher.
+
+        ``collect`` is the function that collects the health facts. ``first`` holds the facts to use until ``collect``
+        has returned for the first time. ``speaks`` returns whether this process should log changes. It prevents
+        duplicate entries when several processes share a log. ``prepare`` is called once on the background thread,
+        before the first check.
+        """
+        self._collect = collect
+        self._period_seconds = period_seconds
+        self._cpu_seconds = cpu_seconds
+        self._speaks = speaks
+        self._prepare = prepare
+        self.facts = first  #: result of the last check
+        self.verdict = judge(first)  #: status derived from `facts`
+        self._was_well = False
+        self._last_logged = ""  #: key of the last logged status; starts as healthy, so a normal start logs nothing
+        self._closing = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="health", daemon=True)
+
+    def start(self) -> None:
+        """Start the background thread."""
+        self._thread.start()
+
+    def close(self) -> None:
+        """Stop the background thread."""
+        self._closing.set()
+        self._thread.join()
+
+    def refresh(self) -> None:
+        """Check now, in the calling thread."""
+        facts = self._collect()
+        # Once the installation has been healthy, failures are no longer attributed to startup.
+        self.facts = replace(facts, is_young=facts.is_young and not self._was_well)
+        self.verdict = judge(self.facts)
+        self._was_well = self._was_well or self.verdict.state is HealthState.OK
+        self._log()
+
+    def _run(self) -> None:
+        self._prepare()
+        while True:
+            began = self._cpu_seconds()
+            try:
+                self.refresh()
+            except Exception:  # a bug must not kill the thread, or the status would never update again
+                log.exception("health_unknown")
+            took_seconds = self._cpu_seconds() - began
+            if self._closing.wait(max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * took_seconds)):
+                return
+
+    def _log(self) -> None:
+        verdict = self.verdict
+        if verdict.state is HealthState.STARTING and self.facts.is_young:
+            return  # do not log a normal startup
+        if verdict.news == self._last_logged:
+            return
+        self._last_logged = verdict.news
+        if self._speaks():
+            write = log.info if verdict.state is HealthState.OK else log.warning
+            write("health_changed", state=verdict.state.value, verdict=" ".join(verdict.lines))

@@ -1,0 +1,488 @@
+"""Runs read requests on *parts*, that is, heads and blocks. Ingesters and block workers share this code.
+
+Parts are read sequentially, so a request needs memory for only one part at a time. A part that cannot be read is
+reported in the reply and does not affect the other parts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain
+from typing import Final, TypeVar
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.cost_filter import CostFilter
+from ingest.profiles.coverage import Coverage
+from ingest.profiles.function_sums import FunctionSums
+from ingest.profiles.gauges import sample_label_names
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS, fingerprint
+from ingest.profiles.labels.selector import Matcher, matchers_from_json
+from ingest.profiles.record.record import encode_stack_profile
+from ingest.profiles.sample_filter import EVERY_SAMPLE, Band, ExemplarKind
+from ingest.profiles.stacks.columns import I64, Labels, StackProfile, empty_stack_profile
+from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.profiles.stacks.weighted_sum import merge_weighted
+from ingest.query_executor.messages import (
+    CostsReply,
+    FunctionSumsReply,
+    PartDigestReply,
+    PartHeldReply,
+    PartIdentitiesReply,
+    PartSelection,
+    ReadOp,
+    ReadReply,
+    ReadRequest,
+    TimestampsReply,
+    TimeWeighting,
+    TotalsReply,
+    encode_labels,
+    i64_bytes,
+    i64_column,
+    u64_bytes,
+    u64_column,
+)
+from ingest.query_executor.selection import MatchingRows
+from ingest.query_executor.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
+from ingest.query_executor.timeline import Timeline, add_points, add_to_heatmap, steps_of, values_of
+from ingest.storage.files.errors import StorageError
+from ingest.storage.parts.cancellation import check_wanted
+from ingest.storage.parts.costs import costs_of_rows, encode_costs
+from ingest.storage.parts.function_sums import merge_functions
+from ingest.storage.parts.group_sums import GroupSums
+from ingest.storage.parts.grouping import is_among
+from ingest.storage.parts.part import Part, Rows, RowSource
+from ingest.storage.parts.sample_sums import merge_samples
+from ingest.storage.parts.series_table import Series, group_rows_by, group_series
+from ingest.storage.parts.totals import Totals
+from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
+
+Result = TypeVar("Result")
+#: Maximum number of rows for read-ahead. The read-ahead result is discarded if the replicas differ, so it must be cheap
+#: to compute.
+AHEAD_ROWS = 20_000
+
+
+def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
+    """Run one request on ``parts``, which must belong to the request's tenant. ``parts`` is iterated only once.
+
+    ``damaged`` lists the parts that could not be opened. The list may grow while ``parts`` is being iterated.
+    """
+    return _Reader(request, parts, [] if damaged is None else damaged).execute()
+
+
+def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
+    """Run a digest request. If only a few rows match, also run the operation ``request.ahead`` on those rows."""
+    if request.ahead is None:
+        return execute_read(request, parts)
+    scanned: dict[str, MatchingRows] = {}
+    found = _Reader(request, parts, [], scanned).execute()
+    if found.damaged or sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
+        return found
+    named = [PartSelection(one.part_id, whole=one.fingerprint) for one in found.digests]
+    done = _Reader(msgspec.structs.replace(request, op=request.ahead, parts=named), parts, [], scanned).execute()
+    return found if done.damaged else msgspec.structs.replace(done, digests=found.digests, whole=found.whole)
+
+
+class _Reader:
+    """The execution state of one request."""
+
+    def __init__(
+        self,
+        request: ReadRequest,
+        parts: Iterable[Part],
+        damaged: list[str],
+        scanned: dict[str, MatchingRows] | None = None,
+    ) -> None:
+        """With ``scanned``, a digest request stores up to ``AHEAD_ROWS`` rows for the operation that follows it."""
+        self._scanned = scanned
+        self._scanned_rows = 0
+        self._whole: list[str] = []  # the parts whose series have been read
+        self._request = request
+        self._parts = parts
+        self._selections = {selection.part_id: selection for selection in request.parts}
+        self._gone = set(self._selections)  # requested parts that have not been seen yet
+        self._damaged = damaged
+        self._weighting = request.time_weighting
+        self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
+        self._start_ns, self._end_ns = request.scan_range
+        self._sample_labels: set[str] = set()
+
+    def execute(self) -> ReadReply:
+        reply = msgspec.structs.replace(self._operation(), whole=self._whole)
+        return reply if self._request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
+
+    def _operation(self) -> ReadReply:
+        match self._request.op:
+            case ReadOp.DIGESTS:
+                digests = [one for one in self._over(self._in_range(), self._digest) if one is not None]
+                return ReadReply(damaged=self._damaged, digests=digests, strings=sorted(self._sample_labels))
+            case ReadOp.IDENTITIES if self._request.timestamps:
+                timestamps = list(self._over(self._selected(), self._timestamps))
+                return ReadReply(damaged=self._damaged, gone=sorted(self._gone), timestamps=timestamps)
+            case ReadOp.IDENTITIES:
+                identities = list(self._over(self._selected(), self._identities))
+                return ReadReply(damaged=self._damaged, gone=sorted(self._gone), identities=identities)
+            case ReadOp.MERGE:
+                if self._request.costs is not None:
+                    return self._costs(self._request.costs)
+                merged = self._merge() if self._weighting is None else self._merge_weighted(self._weighting)
+                return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
+            case ReadOp.POINTS:
+                if self._request.totals:
+                    return self._totals_by_leaf() if self._request.by_leaf else self._totals()
+                return (
+                    self._points() if self._is_plain_sum() and self._weighting is None else self._timeline(add_points)
+                )
+            case ReadOp.HEATMAP:
+                return self._timeline(add_to_heatmap)
+            case ReadOp.VALUES:
+                return self._values()
+            case ReadOp.HELD:
+                return ReadReply(damaged=self._damaged, held=list(self._over(self._in_range(), self._held)))
+            case ReadOp.PROJECT:
+                projection = tuple(self._request.labels)
+                projected = set[Labels]().union(
+                    *self._of_series(lambda series, found: _project(series, found, projection), projection or None)
+                )
+                return ReadReply(damaged=self._damaged, series=list(map(encode_labels, sorted(projected))))
+            case ReadOp.LABEL_NAMES:
+                names = set[str]().union(*self._of_series(lambda series, found: series.label_names(found), None))
+                return ReadReply(damaged=self._damaged, strings=sorted(names))
+            case ReadOp.LABEL_VALUES:
+                wanted = self._request.labels[0]
+                values = set[str]().union(
+                    *self._of_series(lambda series, found: series.label_values(wanted, found), [wanted])
+                )
+                return ReadReply(damaged=self._damaged, strings=sorted(values))
+            case ReadOp.SAMPLES | ReadOp.SAMPLE_SERIES:
+                raise ValueError(f"{self._request.op} is not an operation on profiles")
+
+    def _in_range(self) -> Iterator[Part]:
+        skipped = set(self._request.superseded)
+        for part in self._parts:
+            if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns and part.part_id not in skipped:
+                yield part
+
+    def _over(self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
+        """Yield the result of ``read`` for each part. Unreadable parts are recorded and skipped."""
+        for part in parts:
+            check_wanted()
+            try:
+                yield read(part)
+            except StorageError as error:
+                self._damaged.append(f"{part.part_id} {error}")
+
+    def _selected(self) -> Iterator[Part]:
+        """Yield the parts that the request lists. Listed parts that no longer exist here are reported as gone."""
+        for part in self._parts:
+            if part.part_id in self._gone:
+                self._gone.remove(part.part_id)
+                yield part
+
+    def _over_profiles(
+        self, read: Callable[[RowSource, Rows], Result], names: Collection[str] | None, with_totals: bool = True
+    ) -> Iterator[Result]:
+        """Yield the result of ``read`` for each batch of selected rows; see :meth:`MatchingRows.profiles`."""
+
+        def read_part(part: Part) -> list[Result]:
+            matching, rows = self._rows_to_read(part)
+            return [read(*batch) for batch in matching.profiles(rows, names, with_totals)]
+
+        return chain.from_iterable(self._over(self._selected(), read_part))
+
+    def _matching(self, part: Part) -> MatchingRows:
+        return MatchingRows(self._request, self._matchers, part)
+
+    def _held(self, part: Part) -> PartHeldReply:
+        matching = self._matching(part)
+        return PartHeldReply(
+            part.part_id,
+            part.owner,
+            part.min_time_ns,
+            part.max_time_ns,
+            len(matching.series),
+            matching.profile_count(),
+            part.sample_count,
+            part.size_bytes,
+        )
+
+    def _digest(self, part: Part) -> PartDigestReply | None:
+        is_gauge = self._weighting is not None and self._weighting.is_gauge
+        on_type = [one for one in self._matchers if one.name == LABEL_PROFILE_TYPE]
+        marked = part.series.label_values(LABEL_SAMPLE_LABELS, part.select_series(on_type)) if is_gauge else []
+        self._sample_labels.update(*map(sample_label_names, marked))
+        matching = self._matching(part)
+        digest = matching.digests()
+        self._scanned_rows += int(digest.count.sum())
+        if self._scanned is not None and self._scanned_rows <= AHEAD_ROWS:
+            self._scanned[part.part_id] = matching
+        self._whole.append(part.part_id)
+        if not len(digest.series):
+            return None
+        fingerprint = part.series.fingerprints()[digest.series]
+        order = np.argsort(fingerprint, kind="stable")
+        return PartDigestReply(
+            part.part_id,
+            part.owner,
+            u64_bytes(fingerprint[order]),
+            i64_bytes(digest.count[order]),
+            u64_bytes(digest.digest_hi[order]),
+            u64_bytes(digest.digest_lo[order]),
+            i64_bytes(digest.min_time_ns[order]),
+            i64_bytes(digest.max_time_ns[order]),
+            u64_bytes(processes(part, digest.series)[order]) if marked else b"",
+            i64_bytes(digest.profiles[order]) if part.has_label_sets else b"",
+        )
+
+    def _identities(self, part: Part) -> PartIdentitiesReply:
+        rows = self._rows_to_read(part)[1]
+        return PartIdentitiesReply(
+            part.part_id,
+            part.owner,
+            u64_bytes(part.series.fingerprints()[rows.series]),
+            u64_bytes(rows.id_hi),
+            u64_bytes(rows.id_lo),
+        )
+
+    def _timestamps(self, part: Part) -> TimestampsReply:
+        return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part)[1])
+
+    def _rows_to_read(self, part: Part) -> tuple[MatchingRows, Rows]:
+        """Return the rows of a part that the request selects. A request can select whole series or individual rows."""
+        if self._scanned is not None and part.part_id in self._scanned:
+            return self._scanned[part.part_id], self._scanned[part.part_id].rows()
+        matching = self._matching(part)
+        rows = matching.rows()
+        selection = self._selections[part.part_id]
+        fingerprints = part.series.fingerprints()
+        if u64_bytes(np.sort(fingerprints[matching.series])) == selection.whole:
+            return matching, rows
+        is_whole = np.zeros(len(fingerprints), np.bool_)
+        is_whole[matching.series] = np.isin(fingerprints[matching.series], u64_column(selection.whole))
+        mask = is_whole[rows.series]
+        if selection.row_fingerprint:
+            named = [u64_column(one) for one in (selection.row_fingerprint, selection.row_hi, selection.row_lo)]
+            mask |= is_among((fingerprints[rows.series], rows.id_hi, rows.id_lo), named)
+        return matching, rows if mask.all() else rows.take(np.flatnonzero(mask))
+
+    def _merged_labels(self) -> Collection[str] | None:
+        """Return the labels that a merge must distinguish. A value band applies to each profile on its own."""
+        return self._request.labels if self._request.choice.band is None else None
+
+    def _merge(self) -> ReadReply:
+        counted = 0
+        functions = []
+
+        def read(part: RowSource, rows: Rows) -> StackProfile:
+            nonlocal counted
+            if (band := self._request.choice.band) is not None:
+                rows = rows.take(_in_band(part, rows, band))
+            if self._request.functions:
+                merged, sums = part.merge_functions(rows.row_index, _cells(self._request, part, rows))
+                functions.append(_function_sums_reply(sums))
+            else:
+                merged = part.merge(rows.row_index, self._request.by_name, self._request.choice)
+            counted += rows.profile_count
+            return merged
+
+        merged = merge_profiles(self._over_profiles(read, self._merged_labels(), self._request.choice.band is not None))
+        profile = encode_stack_profile(merged) if counted else b""
+        gone = sorted(self._gone)
+        return ReadReply(rows=counted, damaged=self._damaged, gone=gone, profile=profile, functions=functions)
+
+    def _costs(self, choice: CostFilter) -> ReadReply:
+        def read(part: RowSource, rows: Rows) -> list[CostsReply]:
+            if not len(rows):
+                return []
+            return [
+                CostsReply(rows.profile_count, int(rows.time_ns.min()), encode_costs(costs_of_rows(part, rows, choice)))
+            ]
+
+        costs = list(chain.from_iterable(self._over_profiles(read, (), with_totals=False)))
+        return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
+
+    def _timed(self, weighting: TimeWeighting, part: RowSource, rows: Rows) -> TimedRows:
+        """Return the rows to read, with their time weights. Rows that cover no part of the range are omitted.
+
+        The result may include rows that do not match the selector.
+        """
+        return timed_rows(self._request, weighting, self._selections[part.part_id], part, rows)
+
+    def _matches(self, part: RowSource, rows: Rows) -> NDArray[np.bool_]:
+        """Return a mask of the rows that match the selector. The other rows were read only for their timestamps."""
+        return np.isin(rows.series, part.series.select(matchers_from_json(self._request.matchers)))
+
+    def _is_in_range(self, rows: Rows) -> NDArray[np.bool_]:
+        return (rows.time_ns >= self._request.start_ns) & (rows.time_ns < self._request.end_ns)
+
+    def _merge_weighted(self, weighting: TimeWeighting) -> ReadReply:
+        request = self._request
+        counted = 0
+        functions = []
+        covered: list[Coverage] = []
+
+        def read(part: RowSource, rows: Rows) -> tuple[StackProfile, float] | None:
+            nonlocal counted
+            timed = self._timed(weighting, part, rows)
+            if (band := request.choice.band) is not None:
+                timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
+                timed = timed.take(_in_band(part, timed.rows, band))
+            covered.append(Coverage.of(timed.start_ns, timed.end_ns))
+            timed = timed.take(np.flatnonzero(self._matches(part, timed.rows)))
+            rows, weights = timed.rows, timed.weights
+            if not len(rows):
+                return None
+            counted += int(rows.profiles[self._is_in_range(rows)].sum())
+            unit = unit_of(weights, rows.total)
+            if request.choice.span_band is not None:  # its bounds apply to the unweighted values
+                unit = float(weights.mean())
+                weights = np.full(len(rows), unit)
+            weighted = WeightedRows(part, weights / unit)
+            if request.functions:
+                profile, sums = merge_functions(weighted, rows.row_index, _cells(request, part, rows))
+                functions.append(_function_sums_reply(sums, unit))
+                return profile, unit
+            return merge_samples(weighted, rows.row_index, request.by_name, request.choice), unit
+
+        merged, weight = merge_weighted(filter(None, self._over_profiles(read, self._merged_labels())))
+        if not request.by_name:  # a compacted block repeats the stacks that its services share
+            merged = merge_profiles((merged, empty_stack_profile()))
+        coverage = Coverage.union(covered)
+        return ReadReply(
+            rows=counted,
+            damaged=self._damaged,
+            gone=sorted(self._gone),
+            profile=encode_stack_profile(merged) if coverage.length_ns else b"",
+            functions=functions,
+            weight=weight,
+            coverage=coverage.to_bytes(),
+        )
+
+    def _timeline(self, add: Callable[[ReadRequest, RowSource, Rows, Timeline], int]) -> ReadReply:
+        request = self._request
+        timeline = Timeline(tuple(request.labels), request.exemplars is not ExemplarKind.NONE)
+        integrals = IntegralTimeline(request)
+
+        def read(part: RowSource, rows: Rows) -> int:
+            if self._weighting is None:
+                return add(request, part, rows, timeline)
+            timed = self._timed(self._weighting, part, rows)
+            rows, matches = timed.rows, self._matches(part, timed.rows)
+            total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
+            integrals.add(part, timed, total * matches)
+            return add(request, part, rows.take(np.flatnonzero(matches & self._is_in_range(rows))), timeline)
+
+        is_plain_sum = add is add_points and self._is_plain_sum()
+        counted = sum(self._over_profiles(read, request.labels if is_plain_sum else None))
+        gone = sorted(self._gone)
+        return ReadReply(
+            rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
+        )
+
+    def _is_plain_sum(self) -> bool:
+        return self._request.exemplars is ExemplarKind.NONE and not self._request.choice.picks_samples
+
+    def _sums(self) -> Iterator[GroupSums]:
+        request = self._request
+        step_of = partial(steps_of, origin_ns=request.origin_ns, step_ns=request.step_ns)
+
+        def read(part: Part) -> list[GroupSums]:
+            matching, rows = self._rows_to_read(part)
+            return list(matching.sums(rows, request.labels, step_of))
+
+        return chain.from_iterable(self._over(self._selected(), read))
+
+    def _points(self) -> ReadReply:
+        timeline = Timeline(tuple(self._request.labels), with_exemplars=False)
+        counted = sum(map(timeline.add_sums, self._sums()))
+        return ReadReply(counted, sorted(self._gone), self._damaged, points=timeline.points())
+
+    def _totals(self) -> ReadReply:
+        sums = list(self._sums())
+        tables = [Totals(one.groups, [""], one.group, one.step, np.zeros_like(one.step), one.total) for one in sums]
+        return self._totals_reply(sum(int(one.profiles.sum()) for one in sums), tables)
+
+    def _totals_by_leaf(self) -> ReadReply:
+        request = self._request
+        counted = 0
+
+        def read(part: RowSource, rows: Rows) -> Totals:
+            nonlocal counted
+            step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
+            keys = *group_rows_by(part.series, rows.series, request.labels), step
+            counted += rows.profile_count
+            return Totals.by_leaf(*keys, part, rows.row_index)
+
+        tables = list(self._over_profiles(read, request.labels, with_totals=False))
+        return self._totals_reply(counted, tables)
+
+    def _totals_reply(self, counted: int, tables: Sequence[Totals]) -> ReadReply:
+        totals = TotalsReply.of(tables[0] if len(tables) == 1 else Totals.together(tables))
+        return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
+
+    def _values(self) -> ReadReply:
+        found = [one for one in self._over_profiles(partial(values_of, self._request), None) if one is not None]
+        values = (min(low for low, _ in found), max(high for _, high in found)) if found else None
+        return ReadReply(damaged=self._damaged, gone=sorted(self._gone), values=values)
+
+    def _of_series(self, extract: Callable[[Series, I64], Result], names: Collection[str] | None) -> Iterator[Result]:
+        """Yield the result of ``extract`` for the matching series of each part in the range.
+
+        The time range selects whole parts: individual series within a part are not filtered by time. ``names`` has
+        the labels that ``extract`` reads, or is None for all labels.
+        """
+
+        def read(part: Part) -> list[Result]:
+            found = [extract(*one) for one in self._matching(part).listed_series(names)]
+            self._whole.append(part.part_id)
+            return found
+
+        return chain.from_iterable(self._over(self._in_range(), read))
+
+
+def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:
+    """Return the indexes of the rows whose total is within the value range ``band``.
+
+    If the band applies to spans, a row is selected when the total of any of its spans is within the band.
+    """
+    if band.counted is not ExemplarKind.SPAN:
+        return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
+    found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
+    return np.unique(np.concatenate([np.zeros(0, np.int64), *found]))
+
+
+def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
+    """Return the distinct label sets of these series, reduced to the labels in ``names``.
+
+    If ``names`` is empty, all labels are included.
+    """
+    return set(group_series(series, found, names)[0] if names else map(series.labels, found.tolist()))
+
+
+#: Instances are hashed into this many cells. Collisions bound the result size and do not bias a comparison.
+MAX_INSTANCES: Final = 64
+
+
+def _cells(request: ReadRequest, part: RowSource, rows: Rows) -> tuple[I64, I64]:
+    """Return the time step and the instance of each row.
+
+    A gauge profile whose timestamp is before the start of the range is assigned to the first step.
+    """
+    return np.maximum((rows.time_ns - request.origin_ns) // request.step_ns, 0), _instances(request, part, rows)
+
+
+def _function_sums_reply(sums: FunctionSums, weight: float = 0.0) -> FunctionSumsReply:
+    return FunctionSumsReply(sums.names, i64_bytes(sums.cell), i64_bytes(sums.function), i64_bytes(sums.total), weight)
+
+
+def _instances(request: ReadRequest, part: RowSource, rows: Rows) -> I64:
+    """Return a number for the instance that each row comes from.
+
+    The number is a hash of the labels, so all sources compute the same number.
+    """
+    instances, of_row = group_rows_by(part.series, rows.series, request.labels)
+    return np.array([-1 - fingerprint(one) % MAX_INSTANCES for one in instances], np.int64)[of_row]

@@ -1,0 +1,82 @@
+"""Reads the costs that the tables of lines show."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from ingest.profiles.calls import (
+    CALL_DURATION,
+    CALLS,
+    CPU_TIME,
+    QUERIES,
+    QUERY_DURATION,
+    SAMPLED_CALLS,
+    SAMPLED_CPU,
+    SAMPLED_WALL,
+    WALL_TIME,
+)
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.types import Selection
+from ingest.releases.calls.statistics import CallStats
+from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration
+from ingest.service_stats.reader import PageReader
+from ingest.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
+
+
+class CallBreakdown(NamedTuple):
+    """The costs of the mean of some calls, in nanoseconds."""
+
+    calls: int
+    costs: list[StackCost]
+    driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
+
+
+def read_breakdown(reader: PageReader, sel: Selection, stats: CallStats) -> CallBreakdown:
+    """Split the mean duration of all selected calls, whose totals are ``stats``."""
+    calls, duration_ns = stats.calls, stats.duration_ns
+    if reader.log.result(None).sources.resolution_ms:  # roll-ups have counted calls whose stacks are deleted
+        calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
+    if not calls:
+        return CallBreakdown(0, [])
+    wall = stack_costs(reader.stacks(sel, WALL_TIME), CostKind.WAIT, calls)
+    cpu = stack_costs(reader.stacks(sel, CPU_TIME), CostKind.CPU, calls)
+    sql, queries = read_queries(reader, sel, calls) if stats.queries else ([], [])
+    driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
+    return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries], driver_cpu_ns)
+
+
+def read_exemplars(reader: PageReader, sel: Selection, least_ns: float) -> CallBreakdown:
+    """Split the mean duration of the selected exemplar calls, from the bucket of ``least_ns`` upwards."""
+
+    def read(kind: ProfileType) -> StackProfile:
+        profile = reader.stacks(sel, kind)
+        return replace(profile, node_self=np.where(bucket_bounds(profile.symbols) >= least_ns, profile.node_self, 0))
+
+    calls = int(read(SAMPLED_CALLS).node_self.sum())
+    if not calls:
+        return CallBreakdown(0, [])
+    wall = extrapolated(stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls), calls)
+    cpu = stack_costs(read(SAMPLED_CPU), CostKind.CPU, calls)
+    return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
+
+
+def read_queries(reader: PageReader, sel: Selection, calls: int = 1) -> tuple[list[StackCost], list[StackCost]]:
+    """Return the durations and the numbers of the SQL queries, divided by ``calls``."""
+    durations = stack_costs(reader.stacks(sel, QUERY_DURATION), CostKind.SQL, calls)
+    return durations, stack_costs(reader.stacks(sel, QUERIES), CostKind.QUERIES, calls)
+
+
+def read_shares(reader: PageReader, sel: Selection, kind: ProfileType) -> list[StackCost]:
+    """Return the costs of any profile type as fractions of its total."""
+    profile = reader.stacks(sel, kind)
+    return stack_costs(profile, CostKind.CPU if kind.is_cpu_time else CostKind.OTHER, float(profile.node_self.sum()))
+
+
+def read_heap(reader: PageReader, sel: Selection, kind: ProfileType, at_ms: int) -> list[StackCost]:
+    """Return the memory that was in use at one time."""
+    instant = replace(sel, start_ms=at_ms, end_ms=at_ms, over_duration=True)
+    return stack_costs(reader.stacks(instant, kind), CostKind.OTHER)

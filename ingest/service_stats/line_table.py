@@ -1,0 +1,206 @@
+"""Groups costs into one row per line, and pairs each row with the same line of a baseline."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from difflib import SequenceMatcher
+from functools import cached_property
+from itertools import product
+from typing import Final, NamedTuple
+
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_own_file, own_packages
+from ingest.profiles.stacks.source_listings import listings_of_function
+from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+
+#: The row that sums the lines which are too small to list.
+OTHER_LINES: Final = CallSite("[other lines]", "", 0)
+_MOST_ROWS: Final = 20
+#: A line is listed if it has this share of either column.
+_LEAST_SHARE: Final = 0.005
+#: Only the largest lines of a function are paired, because the effort is quadratic.
+_MOST_PAIRED: Final = 40
+#: One line may be an edit of another if this fraction of their first characters matches.
+_SIMILAR, _MOST_CHARS = 0.6, 200
+
+
+class SourceIndex:
+    """The source text that the profiles of some costs contain."""
+
+    def __init__(self, costs: Iterable[StackCost]) -> None:
+        self._profiles = {id(one.profile): one.profile for one in costs if one.profile is not None}.values()
+        self._versions: dict[tuple[str, str], list[dict[int, str]]] = {}
+
+    def function_at(self, site: CallSite) -> dict[int, str]:
+        """Return the text of a line's function by line number. Empty if that line has no text or several versions."""
+        key = site.function, site.file
+        if site.line and key not in self._versions:
+            self._versions[key] = [
+                {one.line: one.text for one in listing.lines if one.text is not None}
+                for profile in self._profiles
+                for listing in listings_of_function(profile, site.function, 0)
+                if listing.file == site.file
+            ]
+        found = [one for one in self._versions.get(key, ()) if site.line in one]
+        return max(found, key=len) if len({one[site.line] for one in found}) == 1 else {}
+
+
+@dataclass(frozen=True, eq=False)
+class LineCosts:
+    """The costs of one line. ``NO_SITE`` has the stacks without application code."""
+
+    site: CallSite
+    costs: Sequence[StackCost]
+    sources: SourceIndex
+
+    def part(self, kind: CostKind) -> float:
+        """Return the sum of one kind of cost."""
+        return sum(one.value for one in self.costs if one.kind is kind)
+
+    @cached_property
+    def total(self) -> float:
+        """The sum of all costs."""
+        return sum(one.value for one in self.costs if one.kind is not CostKind.QUERIES)
+
+    @cached_property
+    def main_kind(self) -> CostKind:
+        """The kind with the largest sum."""
+        return max(CostKind, key=self.part)
+
+    @cached_property
+    def text(self) -> str:
+        """The source text of the line, or an empty string."""
+        return self.sources.function_at(self.site).get(self.site.line, "").strip()
+
+    @cached_property
+    def _largest(self) -> StackCost:
+        return max(self.costs, key=lambda one: one.value)
+
+    @cached_property
+    def _stack(self) -> tuple[list[CallSite], list[CallSite]]:
+        """The frames inside and outside the line in its largest stack, nearest first."""
+        stack = self._largest.stack()
+        if self.site not in stack:
+            return [], []
+        at = stack.index(self.site)
+        return stack[:at][::-1], stack[at + 1 :]
+
+    @property
+    def callee(self) -> str:
+        """The library function that the line mainly calls, or an empty string."""
+        return next((one.function for one in self._stack[0] if one.file not in ("", STATEMENT_FILE)), "")
+
+    @property
+    def callers(self) -> list[CallSite]:
+        """The application code that leads to the line in its largest stack, nearest first."""
+        profile = self._largest.profile
+        packages = own_packages(profile.symbols) if profile else ()
+        return [one for one in self._stack[1] if is_own_file(one.file, packages)]
+
+    def leaves(self) -> list[LineCosts]:
+        """Return the costs by innermost function or SQL statement, largest first."""
+        return _grouped(((one.leaf._replace(line=0), one) for one in self.costs), self.sources)
+
+    def is_at(self, position: str) -> bool:
+        """Return whether ``FILE:LINE`` is this line or, for the row without application code, one of its leaves."""
+        sites = [one.leaf for one in self.costs] if self.site == NO_SITE else [self.site]
+        return any(f"{one.file}:{one.line}" == position for one in sites)
+
+
+class LineRow(NamedTuple):
+    """A line and the same line in the baseline. A side without the line has no costs."""
+
+    now: LineCosts
+    before: LineCosts
+
+    @property
+    def shown(self) -> LineCosts:
+        """The side that describes the row."""
+        return self.now if self.now.costs else self.before
+
+
+def has_own_code(costs: Iterable[StackCost]) -> bool:
+    """Return whether any stack has application code."""
+    return any(one.line != NO_SITE for one in costs)
+
+
+def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: bool, wanted: str = "") -> list[LineRow]:
+    """Return the largest lines of either side, then the remainders. Each side's rows add up to its costs.
+
+    With ``own_only``, costs are charged to application code, otherwise to their leaves. The line ``wanted``, given as
+    ``FILE:LINE``, is listed even if it is small.
+    """
+    sides = [_lines(costs, own_only) for costs in (now, before)]
+    listed = {one for lines in sides for one in _largest(lines)} | {one for one in sides[0] if one.is_at(wanted)}
+    functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
+    for side, lines in enumerate(sides):
+        for one in lines:  # a release may be installed in a folder of its own
+            functions[one.site.function, one.site.file.rpartition("/")[2]][side].append(one)
+    rows = [
+        row
+        for new, old in functions.values()
+        if not listed.isdisjoint((*new, *old))
+        for row in _paired(new, old)
+        if not listed.isdisjoint(row)
+    ]
+    rows.sort(key=lambda row: (row.now.site in (NOT_SAMPLED, OVERLAP), -row.now.total, -row.before.total))
+    shown = {one for row in rows for one in row}
+    rest = [[cost for one in lines if one not in shown for cost in one.costs] for lines in sides]
+    return [*rows, LineRow(*(LineCosts(OTHER_LINES, costs, SourceIndex(())) for costs in rest))] if any(rest) else rows
+
+
+def _lines(costs: Sequence[StackCost], own_only: bool) -> list[LineCosts]:
+    def site_of(one: StackCost) -> CallSite:
+        # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
+        is_remainder = one.line == NO_SITE and not one.leaf.file and one.leaf.function.startswith("[")
+        return one.line if own_only and not is_remainder else one.leaf
+
+    noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction
+    real = (one for one in costs if one.kind is CostKind.QUERIES or abs(one.value) > noise)
+    return _grouped(((site_of(one), one) for one in real), SourceIndex(costs))
+
+
+def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceIndex) -> list[LineCosts]:
+    found: dict[CallSite, list[StackCost]] = defaultdict(list)
+    for site, one in costs:
+        found[site].append(one)
+    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-abs(one.total), one.site))
+
+
+def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
+    least = _LEAST_SHARE * sum(one.total for one in lines)
+    return [one for one in lines[:_MOST_ROWS] if abs(one.total) >= least or one.part(CostKind.QUERIES) >= 1]
+
+
+def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:
+    """Pair the lines of two versions of a function, best match first."""
+    rows: list[LineRow] = []
+    used: set[LineCosts] = set()
+    candidates = [(_likeness(*pair), pair) for pair in product(new[:_MOST_PAIRED], old[:_MOST_PAIRED])]
+    for likeness, pair in sorted(candidates, key=lambda one: one[0], reverse=True):
+        if likeness and used.isdisjoint(pair):
+            rows.append(LineRow(*pair))
+            used.update(pair)
+    rows += [LineRow(one, LineCosts(one.site, (), one.sources)) for one in new if one not in used]
+    return rows + [LineRow(LineCosts(one.site, (), one.sources), one) for one in old if one not in used]
+
+
+def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
+    """Return a sort key for how likely two lines are the same, or an empty tuple if they are not.
+
+    Edits move lines, so their text and what they call count for more than their numbers.
+    """
+    same_text, same_site = bool(new.text) and new.text == old.text, new.site == old.site
+    same_work = new.callee == old.callee and (bool(new.callee) or new.main_kind is old.main_kind)
+    if new.text and old.text and not same_text:
+        # An edited line. If either text is still in the other version, one line was added or removed instead.
+        texts = ({text.strip() for text in one.sources.function_at(one.site).values()} for one in (old, new))
+        if any(one.text in other for one, other in zip((new, old), texts, strict=True)):
+            return ()
+        if SequenceMatcher(None, new.text[:_MOST_CHARS], old.text[:_MOST_CHARS]).ratio() < _SIMILAR:
+            return ()
+    elif not (same_text or same_work or same_site):
+        return ()
+    return same_text, same_work, same_site, new.site.file == old.site.file, -abs(new.total - old.total)

@@ -1,0 +1,195 @@
+"""Summarizes each service: its release, calls, CPU usage and current memory.
+
+The home page and the service page both call :func:`read_services`, so that they agree.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cache
+from typing import Final
+
+from ingest.profiles.calls import CALL_DURATION, CALLS, COUNT_NAMES, CPU_TIME, QUERIES, QUERY_DURATION, Handler
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.querier.types import QueryRejectedError, Selection
+from ingest.releases.calls.statistics import CallStats
+from ingest.releases.current import CurrentRelease, current_in, current_releases
+from ingest.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
+from ingest.service_stats.memory import read_memory
+from ingest.service_stats.reader import PageReader, including, release_of
+from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+
+_RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
+#: A service has stopped if it has sent no profile for this long, and for twice its usual interval.
+_STOPPED_MS: Final = 5 * MS_PER_MINUTE
+#: The length of a shorter period is too uncertain for a rate.
+_LEAST_PERIOD_MS: Final = 20 * MS_PER_SECOND
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceTypes:
+    """The profile types of a service."""
+
+    every: frozenset[ProfileType]
+
+    @property
+    def main(self) -> list[ProfileType]:
+        """The types that show when the service ran: those of CPU time, or else the closest substitute."""
+        times = sorted(one for one in self.every if one.is_cpu_time and one.name not in COUNT_NAMES)
+        return times or [min(self.every, key=_substitute_order)]
+
+    @property
+    def heap(self) -> ProfileType | None:
+        """The type that has the stacks of the memory in use."""
+        gauges = (one for one in self.every if one.is_gauge and one.sample_unit == "bytes")
+        return min((one for one in gauges if one.sample_type not in (_RESIDENT, _PEAK)), default=None)
+
+    @property
+    def memory(self) -> ProfileType | None:
+        """The type of the resident memory, or else of the heap."""
+        return min((one for one in self.every if one.sample_type == _RESIDENT), default=self.heap)
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSummary:
+    """One service in a time range."""
+
+    name: str
+    types: ServiceTypes
+    main_type: ProfileType
+    activity: ServiceActivity  #: of the main type
+    current: CurrentRelease
+    start_ms: int  #: the part of the range in which the service ran; the end is exclusive
+    end_ms: int
+    run_ms: int  #: the time that the totals cover, by which rates are divided
+    has_stopped: bool
+    memory: float | None  #: bytes at the end of the range, summed over the processes
+    #: By release and handler. The handler is None for work outside calls, and if calls were not read by handler.
+    totals: Mapping[tuple[str, Handler | None], CallStats] = field(default_factory=dict)
+
+    def stats(self, release: str) -> CallStats:
+        """Return the totals of a release's calls, or of all calls if ``release`` is empty."""
+        return sum((one for (name, _), one in self.totals.items() if one.calls and release in ("", name)), CallStats())
+
+    def handlers(self, release: str) -> dict[Handler, CallStats]:
+        """Return the totals of each route and task that has calls in a release."""
+        pairs = ((handler, one) for (name, handler), one in self.totals.items() if name == release and one.calls)
+        return {handler: one for handler, one in pairs if handler is not None}
+
+    @property
+    def deployments(self) -> list[tuple[int, str]]:
+        """The time and name of each release that began or was rolled back to in the range, newest first."""
+        first_ms = self.start_ms + self.activity.interval_ms
+        found = [(one.start_ms, one.name) for one in self.activity.releases if one.start_ms > first_ms]
+        if (rollback := self.current.rollback) is not None:
+            found = [one for one in found if one[1] != self.current.value or one[0] < rollback.at_ms]
+            found.append((rollback.at_ms, self.current.value))
+        return sorted(found, reverse=True)
+
+    @property
+    def calls_per_second(self) -> float | None:
+        """The rate of all releases together. None without call counts, or if the service ran only briefly."""
+        return self._per_ms(self.stats("").calls * MS_PER_SECOND) or None
+
+    @property
+    def cores(self) -> float | None:
+        """The CPU usage of all releases together. None without CPU time, or if the service ran only briefly."""
+        return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
+
+    def _per_ms(self, total: float) -> float | None:
+        return total / self.run_ms if self.run_ms >= _LEAST_PERIOD_MS else None
+
+
+def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
+    """Return the services that have profiles in a selection, sorted by name, without their calls."""
+    types = _read_types(reader, sel)
+    memory = cache(lambda: dict(_read_memory(reader, sel, types)))
+    found: dict[str, ServiceSummary] = {}
+    for kind, names in _by_type({name: one.main for name, one in types.items()}).items():
+        typed = replace(sel, profile_type=kind)
+        activities = read_activity(reader, typed, names)
+        current = _read_current(reader, typed, activities)
+        exact = read_short_periods(reader, typed, activities)
+        for name, activity in activities.items():
+            if name in found and found[name].activity.total >= activity.total:
+                continue  # two profilers cover the service
+            start_ms, end_ms = activity.period
+            is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
+            is_idle = is_quiet and name in memory()
+            end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
+            first_ms, last_ms = exact.get(name, (start_ms, end_ms))
+            found[name] = ServiceSummary(
+                name,
+                types[name],
+                kind,
+                activity,
+                current[name],
+                start_ms,
+                end_ms,
+                run_ms=(end_ms if is_idle else last_ms) - first_ms,
+                has_stopped=is_quiet and not is_idle,
+                memory=memory().get(name) if with_memory else None,
+            )
+    return [found[name] for name in sorted(found)]
+
+
+def with_calls(
+    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
+) -> list[ServiceSummary]:
+    """Add the totals of their calls to services. Total durations and queries are read only ``by_handler``."""
+    skip = [sel.profile_type or CPU_TIME, *(() if by_handler else (CALL_DURATION, QUERIES, QUERY_DURATION))]
+    totals: dict[str, dict[tuple[str, Handler | None], CallStats]] = defaultdict(dict)
+    if any(CALLS in one.types.every for one in services):
+        for key, one in reader.stats(sel, reader.by_release, by_handler, skip=skip).items():
+            totals[key.values[0]][release_of(key), key.handler] = one
+    return [replace(one, totals=totals[one.name]) for one in services]
+
+
+def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, ProfileType]:
+    is_time = kind.name in ("process_cpu", "wall")
+    return not is_time, not kind.is_gauge, kind != CALLS, kind.sample_unit == "count", kind
+
+
+def _by_type(types: Mapping[str, Collection[ProfileType]]) -> dict[ProfileType, set[str]]:
+    found: dict[ProfileType, set[str]] = defaultdict(set)
+    for name, kinds in types.items():
+        for kind in kinds:
+            found[kind].add(name)
+    return found
+
+
+def _read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
+    found: dict[str, set[ProfileType]] = defaultdict(set)
+    for labels in reader.log.value(reader.querier.series(sel, (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE))):
+        if isinstance(kind := parse_profile_type(label_value(labels, LABEL_PROFILE_TYPE)), ProfileType):
+            found[label_value(labels, LABEL_SERVICE_NAME)].add(kind)
+    return {name: ServiceTypes(frozenset(kinds)) for name, kinds in found.items()}
+
+
+def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:
+    for kind, names in _by_type({name: [one.memory] for name, one in types.items() if one.memory}).items():
+        yield from read_memory(reader, replace(sel, profile_type=kind), names).items()
+
+
+def _read_current(
+    reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
+) -> dict[str, CurrentRelease]:
+    """Return each service's current release.
+
+    Services with several releases are read again as the findings read them: long steps cannot show which release runs
+    now, and a short range cannot show that a release is a rollback.
+    """
+    step_ms = step_of(sel)
+    found = {name: current_in(one.seen(), step_ms) for name, one in activities.items()}
+    changed = {name for name, one in activities.items() if len(one.releases) > 1}
+    if changed:
+        with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
+            recent = reader.log.value(current_releases(reader.querier, including(sel, changed), reader.release_label))
+            for name in changed & recent.keys():
+                if recent[name].rollback or (step_ms > MS_PER_MINUTE and recent[name].value != found[name].value):
+                    found[name] = recent[name]
+    return found

@@ -1,0 +1,148 @@
+"""Wires up operator actions, and the ingester process that executes them."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from django.conf import settings
+
+from ingest.adapters.cluster.ingester_process import IngesterProcess
+from ingest.adapters.cluster.redis_commands import RedisIngesters, claim_command, send_result
+from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
+from ingest.adapters.cluster.status_publisher import StatusPublisher
+from ingest.adapters.db.orm_audit import OrmAuditLog
+from ingest.adapters.read_path.task_queue import TaskQueue
+from ingest.adapters.read_path.write_times import NOTES_WRITES
+from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
+from ingest.operations.actions import RingActions
+from ingest.operations.types import ActionResult, Actor, Timeouts
+from ingest.wiring.once import once
+from ingest.wiring.processes import (
+    REDIS_TIMEOUT_SECONDS,
+    get_ingester,
+    get_redis,
+    get_ring,
+    ingester_directory,
+    named_redis,
+)
+from ingest.wiring.queues import purge_queue, reroute_queue
+from ring.config import RingConfig
+from ring.core.availability import Coverage, read_extent
+from ring.core.desc import MAIN_REDIS
+from ring.lifecycler import Lifecycler
+from ring.redis_store import HistoryEntry, RedisRingStore
+
+#: Timeout for an ingester's response to a command that uploads nothing.
+COMMAND_TIMEOUT_SECONDS = 10.0
+#: Timeout for a full flush. If the ingester dies in the meantime, that is detected within a minute.
+FLUSH_SECONDS = 86_400.0
+
+
+def get_ring_actions() -> RingActions:
+    """Return the operator actions on the ring."""
+    return once("ring_actions", lambda: _ring_actions(settings.INGEST.leave_timeout_seconds + COMMAND_TIMEOUT_SECONDS))
+
+
+def _ring_actions(slow_seconds: float) -> RingActions:
+    config: RingConfig = settings.RING
+    return RingActions(
+        StoredEntries(RedisRingStore(get_redis(), config.name), config.silence_ms),
+        RedisIngesters(get_redis()),
+        SettledQueues(reroute_queue, purge_queue),
+        OrmAuditLog(),
+        Timeouts(COMMAND_TIMEOUT_SECONDS, slow_seconds),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class FlushResult:
+    """The result of flushing all ingesters."""
+
+    results: tuple[ActionResult, ...]
+    is_complete: bool  #: whether all previously acknowledged data was uploaded by at least one replica
+
+
+def flush_all(actor: Actor, wait: bool) -> FlushResult:
+    """Flush all ingesters in parallel. With `wait`, block until their uploads have finished.
+
+    Raises NotReadyError if the ring cannot be read.
+    """
+    ring = get_ring()
+    ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
+    # Read the ring and its time before flushing. After a long flush, the snapshot's heartbeats would look stale.
+    snapshot, now_ms = ring.snapshot, ring.now_ms()
+    actions = _ring_actions(FLUSH_SECONDS)
+    instances = [one.id for one in snapshot.instances]
+    with ThreadPoolExecutor(max(1, len(instances))) as threads:
+        results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
+    failed = [instance for instance, result in zip(instances, results, strict=True) if not result.is_good]
+    return FlushResult(results, wait and read_extent(snapshot, now_ms, failed) is Coverage.ALL)
+
+
+def ring_history(limit: int) -> list[HistoryEntry]:
+    """Return the latest changes of the ring, newest first. Raises redis.RedisError."""
+    return RedisRingStore(get_redis(), settings.RING.name).history(limit)
+
+
+def ingester_process() -> IngesterProcess:
+    """Return the object that manages this ingester process's lifecycle."""
+
+    def build() -> IngesterProcess:
+        config, ring = settings.INGEST, settings.RING
+        ingester, queue = get_ingester(), write_queue(config.instance_id)
+        return IngesterProcess(
+            ingester,
+            Lifecycler(
+                get_redis(),
+                ring,
+                config.instance_id,
+                queue,
+                config.zone,
+                versions=(NOTES_WRITES,),
+                queue_redis=settings.QUEUE_REDIS,
+            ),
+            StatusPublisher(ingester, get_redis()),
+            ShutdownMarker(ingester_directory()),
+            ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
+            lambda: os.kill(os.getpid(), signal.SIGTERM),
+        )
+
+    return once("ingester_process", build)
+
+
+def push_queues() -> list[PushQueue]:
+    """Return the consumers of this ingester's push queues.
+
+    There is always a queue on the main Redis. If the ingester has its own Redis server, there is a second queue on that
+    server. The ingester is not ready while that second queue is unreadable, so a wrong password stops a rolling restart
+    at the first ingester.
+    """
+    ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
+    main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)
+    if name == MAIN_REDIS:
+        return [main]
+    own = PushQueue(PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
+    own.probe()
+    ingester.queue_problem = lambda: (
+        own.last_error and f"The ingester's queue on Redis {name} cannot be read: {own.last_error}"
+    )
+    return [main, own]
+
+
+def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:
+    """Return the consumer of this ingester's read queue. `tasks` maps task names to handlers."""
+    return TaskQueue(PinnedConnection(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
+
+
+def execute_command(name: str, reply_to: str) -> None:
+    """Execute an operator command on this ingester, unless its caller has timed out."""
+    command = claim_command(get_redis(), name)
+    if command is not None:
+        ingester_process().follow(command, lambda result: send_result(get_redis(), reply_to, result))

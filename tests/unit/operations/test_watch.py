@@ -1,0 +1,66 @@
+"""Changes of the health status are logged, and nothing else is."""
+
+from __future__ import annotations
+
+import threading
+
+import pytest
+from structlog.testing import capture_logs
+
+from ingest.operations.facts import HealthFacts, IngesterReport, Service
+from ingest.operations.watch import HealthWatch
+from tests.support.site.health import FixedHealth
+
+WELL = FixedHealth().facts
+YOUNG = FixedHealth(away={Service.REDIS: 1}, is_young=True).facts
+
+
+def full(free: str, *names: str) -> HealthFacts:
+    return FixedHealth(reports={name: IngesterReport(rejection=f"{free} MiB free.") for name in names}).facts
+
+
+@pytest.mark.parametrize(
+    ("found", "states"),
+    [
+        pytest.param([WELL, WELL], [], id="nothing happens"),
+        pytest.param([YOUNG, YOUNG, WELL], [], id="a start"),
+        pytest.param([WELL, YOUNG], ["down"], id="what was there once does not start"),
+        pytest.param([full("9", "i0"), full("8", "i0"), WELL, WELL], ["degraded", "ok"], id="a disk and its room"),
+        pytest.param([full("9", "i0"), full("9", "i0", "i1")], ["degraded", "down"], id="one more"),
+        pytest.param([full("9", "i0"), full("9", "i1")], ["degraded", "degraded"], id="another one"),
+    ],
+)
+def test_each_change_is_logged_once(found: list[HealthFacts], states: list[str]) -> None:
+    looks = iter(found)
+    watch = HealthWatch(lambda: next(looks), YOUNG)
+    with capture_logs() as lines:
+        for _ in found:
+            watch.refresh()
+    assert [line["state"] for line in lines] == states
+    assert all(line["event"] == "health_changed" and line["verdict"] for line in lines)
+
+
+def test_only_one_of_several_processes_logs() -> None:
+    watch = HealthWatch(lambda: full("9", "i0"), YOUNG, speaks=lambda: False)
+    with capture_logs() as lines:
+        watch.refresh()
+    assert lines == []
+    assert watch.verdict.state == "degraded"
+
+
+def test_watcher_polls_by_itself_and_survives_a_failed_check() -> None:
+    looks = iter([ValueError("a defect"), WELL])
+    is_done = threading.Event()
+
+    def collect() -> HealthFacts:
+        found = next(looks)
+        if isinstance(found, Exception):
+            raise found
+        is_done.set()
+        return found
+
+    watch = HealthWatch(collect, YOUNG, period_seconds=0.01)
+    assert watch.verdict.state == "starting"
+    watch.start()
+    assert is_done.wait(60)
+    watch.close()
