@@ -23,7 +23,7 @@ _WAITS = (
 DEFAULT_NAME = "ingesters"
 #: An instance is shown as unhealthy after this many missed heartbeats. The minimum number of seconds allows for
 #: heartbeats that are delayed on a busy machine.
-_MISSED_BEATS, _LEAST_SILENCE_SECONDS = 3, 15.0
+_MISSED_BEATS, _MIN_SILENCE_SECONDS = 3, 15.0
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
@@ -68,7 +68,7 @@ class RingConfig:
 
         Placement of series uses the longer heartbeat timeout instead, because moving series is expensive.
         """
-        missed_seconds = max(_MISSED_BEATS * self.heartbeat_period_seconds, _LEAST_SILENCE_SECONDS)
+        missed_seconds = max(_MISSED_BEATS * self.heartbeat_period_seconds, _MIN_SILENCE_SECONDS)
         return round(1000 * min(missed_seconds, self.heartbeat_timeout_seconds))
 
     def validate(self) -> list[str]:

@@ -20,7 +20,7 @@ from ingest.text.units import no_time, parse_percentage, parse_time_ns
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
 #: The smallest threshold that the server accepts, in percentage points.
-_LEAST_POINTS = 0.1
+_MIN_POINTS = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ def compare(
         parameters.append(("profile_type", selection["profile_type"]))
     if method != "auto":  # older servers do not know the parameter
         parameters.append(("method", method))
-    result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _LEAST_POINTS)))])
+    result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _MIN_POINTS)))])
     if context.as_json or format_name == "json":
         print_json({**result, "failed": bool(fails.exceeded(result))})
     else:

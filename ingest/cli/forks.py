@@ -17,7 +17,7 @@ from phlareweb.agent.delivery.program_name import program_name
 #: that the agent always runs.
 _AGENTS = ((re.compile(r"/pyroscope(?:_io)?/[^/\n]*\.so"), "reqwest-interna"),)
 #: Children with less CPU time are ignored, because some agents only start sampling on the first request.
-_LEAST_NS = 1_000_000_000
+_MIN_NS = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
     forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():
         parent = by_pid.get(one.parent)
-        if parent is not None and parent.has_sampler and not one.has_sampler and one.cpu_ns >= _LEAST_NS:
+        if parent is not None and parent.has_sampler and not one.has_sampler and one.cpu_ns >= _MIN_NS:
             forks.setdefault(one.parent, []).append(one)
     return [
         UnprofiledForks(

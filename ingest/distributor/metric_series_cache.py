@@ -23,7 +23,7 @@ from ingest.storage.metrics.samples import Flags, V, left_of
 
 #: Memory per series, excluding its key and identity. It covers one Python object and one row of the columns.
 _SERIES_BYTES: Final = 100
-_LEAST_ROWS: Final = 64
+_MIN_ROWS: Final = 64
 #: Size limit of a process's cache across all tenants. A series takes about 600 bytes. The cache is cleared when it
 #: exceeds the limit.
 MAX_KNOWN_BYTES: Final = 128 << 20
@@ -89,7 +89,7 @@ class TenantMetricCache:
         self._keys = Numbering(hash_seed)
         self._identities: list[bytes] = []  # empty if rejected
         self._identities_bytes = 0
-        self._columns = np.zeros((4, _LEAST_ROWS), np.int64)
+        self._columns = np.zeros((4, _MIN_ROWS), np.int64)
         self._rejections: dict[int, Rejection] = {}
         self._replicas: dict[Replica, int] = {}
 

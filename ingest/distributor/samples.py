@@ -51,7 +51,7 @@ _METADATA_MS: Final = 600_000
 _METADATA_CHARS: Final = 500
 #: Maximum number of exemplars that one process stores per tenant and minute. An exemplar takes about a kilobyte of
 #: memory until it is written to a block.
-MOST_EXEMPLARS_A_MINUTE: Final = 300
+MAX_EXEMPLARS_PER_MINUTE: Final = 300
 #: OpenMetrics' limit on the total length of an exemplar's labels.
 _EXEMPLAR_CHARS: Final = 128
 _NO_TIME_OF_SAMPLES: Final = Rejection(
@@ -240,7 +240,7 @@ class SampleDistributor:
         minute = self._now_ns() // NS_PER_MINUTE
         if minute != self._minute:
             self._minute, self._exemplar_counts = minute, Counter()
-        capacity = MOST_EXEMPLARS_A_MINUTE - self._exemplar_counts[tenant]
+        capacity = MAX_EXEMPLARS_PER_MINUTE - self._exemplar_counts[tenant]
         chosen = [
             (identity_of(exemplar_labels(request.labels_of(request.keys[one.series]), one.labels)), one)
             for one in request.exemplars[: max(0, capacity)]

@@ -20,11 +20,11 @@ import numpy as np
 from ingest.findings.shapes import F64, Rise, ongoing_rise
 from ingest.findings.thresholds import (
     GROWTH_MINUTES,
-    LEAST_CORES,
-    LEAST_FAST_GROWTH,
-    LEAST_FAST_GROWTH_BYTES,
-    LEAST_GROWN_BYTES,
-    LEAST_GROWTH,
+    MIN_CORES,
+    MIN_FAST_GROWTH,
+    MIN_FAST_GROWTH_BYTES,
+    MIN_GROWN_BYTES,
+    MIN_GROWTH,
     SLOW_GROWTH_HOURS,
 )
 from ingest.profiles.stacks.columns import I64
@@ -35,19 +35,19 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 Load = Callable[[I64], F64 | None]
 
 _BLOCKS: Final = 24
-_LEAST_BLOCKS: Final = 6
+_MIN_BLOCKS: Final = 6
 #: Each window is this fraction of the previous window.
 _WINDOW_RATIO: Final = 0.6
 #: The minimum and maximum fraction of a window that a rise takes up. The maximum does not apply to the longest window,
 #: which is the whole series.
-_LEAST_PART, _MOST_PART = 0.3, 0.8
+_MIN_PART, _MAX_PART = 0.3, 0.8
 #: The fraction of a series that may be a warm-up.
 _WARM_UP: Final = 0.2
 #: A series of this duration is long enough to reveal a daily cycle.
 _CYCLE_MS: Final = 22 * MS_PER_HOUR
 #: In a series shorter than ``_CYCLE_MS``, the regression is not trusted to separate a rise from the load if their
 #: correlation exceeds this value.
-_MOST_CORRELATION: Final = 0.5
+_MAX_CORRELATION: Final = 0.5
 #: Without CPU profiles, a series shorter than ``_CYCLE_MS`` must double, or grow by this fraction per hour.
 _FASTER_THAN_CYCLE: Final = 0.25
 
@@ -153,19 +153,19 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
     """Return the steady growth in the last ``length_ms`` of ``series``."""
     edges_ms = series.last_ms - length_ms + (length_ms + 1) * np.arange(_BLOCKS + 1) // _BLOCKS
     window = _Window(series, np.unique(series.times_ms.searchsorted(edges_ms)))
-    if len(window.bounds) <= _LEAST_BLOCKS:
+    if len(window.bounds) <= _MIN_BLOCKS:
         return None
     levels, times_ms = window.levels, window.times_ms
     if levels[-_BLOCKS // 8 :].max() - levels.min() < _least_growth(levels.min(), length_ms):
         return None
     if (cores := load(series.times_ms)) is not None:
-        cores = np.maximum(cores, LEAST_CORES)
+        cores = np.maximum(cores, MIN_CORES)
     if (rise := window.rise(cores)) is None:
         return None
     part = (times_ms[-1] - times_ms[rise.start]) / (times_ms[-1] - times_ms[0])
     growth = window.growth(rise)
     least = _least_growth(levels[rise.start], growth.length_ms)
-    if not _LEAST_PART <= part <= (1 if window.is_whole else _MOST_PART):
+    if not _MIN_PART <= part <= (1 if window.is_whole else _MAX_PART):
         return None
     # The finding quotes the measured growth, which includes jumps and the effect of load.
     if rise.added < max(least, growth.added / 4) or growth.added < least / 2:
@@ -183,8 +183,8 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
 
 def _least_growth(before: float, length_ms: int) -> float:
     if length_ms >= SLOW_GROWTH_HOURS * MS_PER_HOUR:
-        return max(LEAST_GROWTH * before, LEAST_GROWN_BYTES)
-    return max(LEAST_FAST_GROWTH * before, LEAST_FAST_GROWTH_BYTES)
+        return max(MIN_GROWTH * before, MIN_GROWN_BYTES)
+    return max(MIN_FAST_GROWTH * before, MIN_FAST_GROWTH_BYTES)
 
 
 def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -> bool:
@@ -199,7 +199,7 @@ def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -
     if cores is None and series.last_ms - series.first_ms < _CYCLE_MS:
         hours = (series.last_ms - series.times_ms[split]) / MS_PER_HOUR
         peak += before * min(1, _FASTER_THAN_CYCLE * hours)
-    elif cores is not None and rise.load_correlation > _MOST_CORRELATION:
+    elif cores is not None and rise.load_correlation > _MAX_CORRELATION:
         # Memory that follows the load grows at most in proportion to the load.
         earlier, later = (np.quantile(part, 0.9) for part in np.split(cores, [split]))
         if window.levels[-1] < before * later / earlier + added / 8:

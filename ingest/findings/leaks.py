@@ -19,8 +19,8 @@ from ingest.findings.growth import Growth, high_level, lifelong_growth, steady_g
 from ingest.findings.shapes import F64
 from ingest.findings.thresholds import (
     GROWTH_MINUTES,
-    LEAST_GROWN_BYTES,
-    LEAST_GROWTH,
+    MIN_GROWN_BYTES,
+    MIN_GROWTH,
     SLOW_GROWTH_HOURS,
     WARM_UP_BYTES,
 )
@@ -146,8 +146,8 @@ def _runs(process: StepSeries) -> list[_Run]:
     # of both runs.
     padded = np.concatenate((values, values[-1:], values[-1:]))
     before, after = np.minimum(padded[:-4], padded[1:-3]), np.maximum(padded[3:-1], padded[4:])
-    least = max(LEAST_GROWN_BYTES, _TIMES_JITTER * float(np.median(np.abs(np.diff(values)))))
-    is_drop = before - after >= np.maximum(least, LEAST_GROWTH * after)
+    least = max(MIN_GROWN_BYTES, _TIMES_JITTER * float(np.median(np.abs(np.diff(values)))))
+    is_drop = before - after >= np.maximum(least, MIN_GROWTH * after)
     found, start = [], 0
     # Adjacent positions detect the same drop. A run ends at its last high point, and the next starts at a low one.
     for first, end in np.flatnonzero(np.diff(is_drop, prepend=False, append=False)).reshape(-1, 2).tolist():

@@ -12,7 +12,7 @@ import numpy as np
 from ingest.findings.findings import Finding, FindingKind, Sparkline, difference, explore
 from ingest.findings.hours import HourlyProfiles, Hours, drawn
 from ingest.findings.releases import slower
-from ingest.findings.thresholds import CLEAR_HOURS, LEAST_CORES, LEAST_POINTS, LEAST_WEEKS, MORE_THAN_USUAL, WEEKS
+from ingest.findings.thresholds import CLEAR_HOURS, MIN_CORES, MIN_POINTS, MIN_WEEKS, MORE_THAN_USUAL, WEEKS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
@@ -28,7 +28,7 @@ _DEVIATION: Final = 1.4826
 _SIMILAR: Final = 1.5
 #: Maximum number of services whose full history is read per check. The services furthest above their usual CPU usage
 #: are chosen.
-_MOST_READ: Final = 50
+_MAX_READ: Final = 50
 
 
 class UnusualLoad(NamedTuple):
@@ -53,16 +53,16 @@ def unusual(cores: Hours) -> UnusualLoad | None:
     dilute an increase in that job's load.
     """
     weeks = cores.reshape(WEEKS + 1, HOURS_OF_WEEK)
-    is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= LEAST_WEEKS
+    is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= MIN_WEEKS
     usual = np.full(HOURS_OF_WEEK, np.nan)
     if is_known.any():
         usual[is_known] = np.nanmedian(weeks[:-1, is_known], axis=0)
-    weights = np.maximum(usual, LEAST_CORES)
-    weighted = np.log(np.maximum(weeks, LEAST_CORES) / weights) * weights
+    weights = np.maximum(usual, MIN_CORES)
+    weighted = np.log(np.maximum(weeks, MIN_CORES) / weights) * weights
     for hours, clear in CLEAR_HOURS.items():
         of_window = weights.reshape(-1, hours)
         increases = weighted.reshape(WEEKS + 1, -1, hours).sum(axis=2) / of_window.sum(axis=1)
-        if np.isnan(increases[-1, -1]) or (~np.isnan(increases[:-1])).sum() < LEAST_WEEKS * len(of_window) // 2:
+        if np.isnan(increases[-1, -1]) or (~np.isnan(increases[:-1])).sum() < MIN_WEEKS * len(of_window) // 2:
             continue
         # A window whose load is concentrated in a few hours is noisier, so it is compared only with similar windows.
         busy_hours = of_window.sum(axis=1) ** 2 / (of_window**2).sum(axis=1)
@@ -74,7 +74,7 @@ def unusual(cores: Hours) -> UnusualLoad | None:
         )
         found = UnusualLoad(hours, float(cores[-hours:].mean()), float(usual[-hours:].mean()))
         is_more = increases[-1, -1] > max(math.log1p(MORE_THAN_USUAL), clear * spread)
-        if is_more and found.cores - found.usually >= LEAST_CORES:
+        if is_more and found.cores - found.usually >= MIN_CORES:
             return found
     return None
 
@@ -99,12 +99,9 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
         earlier = np.array([week[service][-hours:].mean() for week in weeks if service in week])
         earlier = earlier[~np.isnan(earlier)]
         now = of_day[-hours:].mean()
-        if (
-            len(earlier) >= LEAST_WEEKS
-            and now > (usual := np.median(earlier)) * (1 + MORE_THAN_USUAL / 2) + LEAST_CORES
-        ):
+        if len(earlier) >= MIN_WEEKS and now > (usual := np.median(earlier)) * (1 + MORE_THAN_USUAL / 2) + MIN_CORES:
             more[service] = max(more.get(service, 0), now - usual)
-    return sorted(more, key=lambda service: -more[service])[:_MOST_READ]
+    return sorted(more, key=lambda service: -more[service])[:_MAX_READ]
 
 
 def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
@@ -115,8 +112,8 @@ def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Ho
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
     now = profiles.selection(one, matchers, found.hours)
-    changed = slower(whole(profiles.querier.compare(before, now, LEAST_POINTS / 100)))
-    cause = "" if changed is None else f" {sentence(changed, one, LEAST_POINTS / 100)}"
+    changed = slower(whole(profiles.querier.compare(before, now, MIN_POINTS / 100)))
+    cause = "" if changed is None else f" {sentence(changed, one, MIN_POINTS / 100)}"
     path = difference(before, now) if changed is None else explore(now, function=changed.findings[0].function)
     last_week = weeks[-HOURS_OF_WEEK - _HOURS_OF_DAY : -HOURS_OF_WEEK]
     return Finding(

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, difference, endpoint, explore, service_page
-from ingest.findings.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
+from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
@@ -36,7 +36,7 @@ _REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
 #: In this period, a release is found even if the service's first release ran for only a minute.
 _RECENT_MS: Final = 40 * MS_PER_MINUTE
 #: Maximum number of routes and tasks of one release that are listed.
-_MOST_LISTED: Final = 20
+_MAX_LISTED: Final = 20
 
 #: Takes a PromQL expression and a label, and returns a chart that ends now.
 Draw = Callable[[str, str], Sparkline | None]
@@ -87,7 +87,7 @@ def slower(found: Comparison) -> Comparison | None:
 
     Returns None if nothing got slower, or if the verdict is ``unsure``.
     """
-    grown = [one for one in found.findings if one.is_cause and one.code_points >= LEAST_POINTS]
+    grown = [one for one in found.findings if one.is_cause and one.code_points >= MIN_POINTS]
     handlers = tuple(one for one in found.handlers or () if one.is_worse)
     if found.verdict is ComparisonVerdict.UNSURE or not (grown or handlers):
         return None
@@ -130,7 +130,7 @@ def judge_releases(
         for one, every in zip(types, recent, strict=True) if is_due else ():
             before, after = _sides(one, release, label, tenant, now_ms)
             if (profiles := whole(querier.count(after))) >= max(1, 2 * last.profiles):
-                comparison, findings = whole(comparer.compare(before, after, LEAST_POINTS / 100)), []
+                comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
                 if (grown := slower(comparison)) is not None:
                     is_rollback = release_status(querier, every, label, release).is_rollback
                     findings = list(_ReleaseFindings(release, is_rollback, before, after).of(grown, draw))
@@ -187,7 +187,7 @@ class _ReleaseFindings:
     def of(self, found: Comparison, draw: Draw) -> Iterator[Finding]:
         """Yield a finding for each worse route or task, and one for the functions that these do not explain."""
         handlers = found.handlers or ()
-        yield from (self._of_handler(one, len(handlers)) for one in handlers[:_MOST_LISTED])
+        yield from (self._of_handler(one, len(handlers)) for one in handlers[:_MAX_LISTED])
         if causes := further_causes(found):
             yield self._of_functions(replace(found, findings=tuple(causes), handlers=()), draw)
 
@@ -209,7 +209,7 @@ class _ReleaseFindings:
             replace(sel, matchers=(*sel.matchers, *one.handler.exact_matchers)) for sel in (self.before, self.after)
         )
         more = [Link(f"Compare with {self.release.before}", difference(*sides))]
-        more += [Link(f"All {count} routes and tasks that got worse", overview)] * (count > _MOST_LISTED)
+        more += [Link(f"All {count} routes and tasks that got worse", overview)] * (count > _MAX_LISTED)
         title = self._title("got worse" if is_failing else "got slower", names_release=False)
         return Finding(
             kind=FindingKind.RELEASE,
@@ -229,7 +229,7 @@ class _ReleaseFindings:
         return Finding(
             kind=FindingKind.RELEASE,
             subject=f"{self.release.service_name}\0{self.release.value}",
-            text=f"{self._title('got slower', names_release=True)}: {sentence(found, kind, LEAST_POINTS / 100)}",
+            text=f"{self._title('got slower', names_release=True)}: {sentence(found, kind, MIN_POINTS / 100)}",
             path=explore(self.after, self.release.first_seen_ms, function=function),
             since_ms=self.release.first_seen_ms,
             size=found.findings[0].code_points,

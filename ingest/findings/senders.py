@@ -16,7 +16,7 @@ from ingest.findings.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.time_units import MS_PER_HOUR
 
 #: If more services than this stop in the same hour, they share one finding, since the cause is probably the same.
-_MOST_ALONE: Final = 3
+_MAX_ALONE: Final = 3
 _HOURS_OF_DAY: Final = 24
 _DAYS_OF_WEEK: Final = 7
 #: Tolerances in hours: regular downtime may begin this much earlier or later than on another day, and may end this
@@ -87,7 +87,7 @@ def judge_senders(
         if service not in earlier() or not is_usual_pause(np.concatenate((earlier()[service], recent)), count):
             stopped[since_ms].append(service)
     for since_ms, services in stopped.items():
-        groups = [services] if len(services) > _MOST_ALONE else [[service] for service in services]
+        groups = [services] if len(services) > _MAX_ALONE else [[service] for service in services]
         for group in groups:
             yield _finding(sorted(group), since_ms, sent)
 

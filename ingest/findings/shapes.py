@@ -28,11 +28,11 @@ _PENALTY: Final = 6.0
 #: An additional margin for slow drift, which healthy processes have too, as a fraction of the mean level.
 _DRIFT: Final = 0.004
 #: The number of jumps that count as single events. More of them may be a leak that grows in steps.
-_MOST_JUMPS: Final = 2
+_MAX_JUMPS: Final = 2
 #: A jump is at least this many times the median second difference of the levels.
 _TIMES_JITTER: Final = 4.0
 #: Noise floor, as a fraction of the mean level.
-_LEAST_NOISE: Final = 1e-3
+_MIN_NOISE: Final = 1e-3
 #: Parameters of a leak: the constant, the start, the size and the memory per core.
 _PARAMETERS: Final = 4
 
@@ -59,7 +59,7 @@ def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
         leaks = np.concatenate((by_time, _rises(work)))
     errors, sizes = _fit(leaks, values, load)
     best = int(errors.argmin())
-    variance = errors[best] / (len(times) - _PARAMETERS) + (_LEAST_NOISE * levels.mean()) ** 2
+    variance = errors[best] / (len(times) - _PARAMETERS) + (_MIN_NOISE * levels.mean()) ** 2
     error_without_rise = _fit(np.zeros((1, len(times))), values, load)[0][0]
     if error_without_rise - errors[best] < TIMES_ERROR**2 * variance:
         return None
@@ -117,7 +117,7 @@ def _without_jumps(times: F64, levels: F64) -> F64:
     trend = np.median(sliding_window_view(np.pad(changes / lengths, 3, "reflect"), 7), axis=1)
     excess = changes - trend * lengths
     least = _TIMES_JITTER * np.median(np.abs(np.diff(changes)))
-    for _ in range(_MOST_JUMPS):
+    for _ in range(_MAX_JUMPS):
         at = int(excess.argmax())
         # The level that contains a jump lies between the old and the new level. A spike has no net effect.
         around = slice(max(at - 1, 0), at + 2)

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
-from ingest.findings.thresholds import LEAST_STALLED, LEAST_STALLS, RECOVERED_MINUTES, STALL_MINUTES
+from ingest.findings.thresholds import MIN_STALLED, MIN_STALLS, RECOVERED_MINUTES, STALL_MINUTES
 from ingest.profiles.calls import CALL_LABELS, STALL_TIME, STALLS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
@@ -34,16 +34,16 @@ _STEPS: Final = STALL_MINUTES * MS_PER_MINUTE // _STEP_MS
 _START_STEPS: Final = 2
 _GAP_STEPS: Final = 10
 #: Stalls must occur in at least this many steps.
-_LEAST_STEPS: Final = 3
+_MIN_STEPS: Final = 3
 #: The fraction of time spent in stalls is computed over at least this many steps.
-_LEAST_PERIOD_STEPS: Final = 20
+_MIN_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
 #: Maximum number of handlers whose stacks are read to find the cause.
-_MOST_HANDLERS: Final = 3
+_MAX_HANDLERS: Final = 3
 #: Leaf frames of stalls that the running code did not cause, with their names in a message.
 _RUNTIME_CAUSES: Final = {"[garbage collection]": "Garbage collection", "[waiting for the GIL]": "Waiting for the GIL"}
 #: A cause in ``_RUNTIME_CAUSES`` is mentioned only if it accounts for at least this fraction of the stalled time.
-_LEAST_MENTIONED: Final = 0.1
+_MIN_MENTIONED: Final = 0.1
 
 
 class _Release(NamedTuple):
@@ -68,18 +68,18 @@ class _Stalls:
     @property
     def fraction(self) -> float:
         """The fraction of time that the affected instances have spent in stalls since the first stall."""
-        steps = max(_STEPS - self.first_step, _LEAST_PERIOD_STEPS)
+        steps = max(_STEPS - self.first_step, _MIN_PERIOD_STEPS)
         return float(self.time_ns.sum()) / (self.instances * steps * _STEP_MS * NS_PER_MS)
 
     @property
     def is_recurring(self) -> bool:
         """Whether the stalls are frequent enough for a finding, and have not stopped."""
         steps = np.flatnonzero(self.count)
-        if len(steps) < _LEAST_STEPS or self.count.sum() < LEAST_STALLS:
+        if len(steps) < _MIN_STEPS or self.count.sum() < MIN_STALLS:
             return False
         usual_pause = np.diff(steps).max()
         has_stopped = _STEPS - steps[-1] > max(RECOVERED_MINUTES * MS_PER_MINUTE // _STEP_MS, 2 * usual_pause)
-        return not has_stopped and self.fraction >= LEAST_STALLED
+        return not has_stopped and self.fraction >= MIN_STALLED
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ class StallCheck:
     def _stalls(self) -> Iterator[_Stalls]:
         """Yield the recurring stalls of each release that still runs."""
         counts = self._read(STALLS, sorted(CALL_LABELS))
-        if sum(count.sum() for count in counts.values()) < LEAST_STALLS:
+        if sum(count.sum() for count in counts.values()) < MIN_STALLS:
             return
         times_ns = self._read(STALL_TIME, sorted(CALL_LABELS))
         # CPU profiles show when an instance ran. Extra steps are read to see whether it ran before the checked period.
@@ -192,7 +192,7 @@ class StallCheck:
         sentences = [
             f" {_RUNTIME_CAUSES[name]} causes {_percent(own, total)} of the stalled time."
             for name, own in runtime.items()
-            if own >= _LEAST_MENTIONED * total
+            if own >= _MIN_MENTIONED * total
         ]
         if 2 * sum(runtime.values()) >= total:
             return "".join(sentences), None, None
@@ -212,7 +212,7 @@ class StallCheck:
         A line's time is computed separately for each handler (route or task).
         """
         best: tuple[CallSite | None, Handler | None, int] = None, None, 0
-        for handler, time_ns in stalls.handlers.most_common(_MOST_HANDLERS):
+        for handler, time_ns in stalls.handlers.most_common(_MAX_HANDLERS):
             if time_ns <= best[2]:
                 break
             own = profile if handler is None else whole(self.querier.merge_by_location(_of_handler(selection, handler)))

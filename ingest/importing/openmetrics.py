@@ -31,7 +31,7 @@ _NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _PAIR: Final = re.compile(rf" *(?:([a-zA-Z_][a-zA-Z0-9_]*|{_TEXT}) *= *)?({_TEXT}) *(?:,|$)")
 _ESCAPE: Final = re.compile(r'\\([\\"n])')
 #: Far beyond any storable timestamp, but still fits int64 in milliseconds.
-_MOST_SECONDS: Final = 1e15
+_MAX_SECONDS: Final = 1e15
 
 
 class OpenMetricsFile:
@@ -100,7 +100,7 @@ class OpenMetricsFile:
                 raise fault(int(np.argmax(numbers == number)))
             labels.append(one)
         values, seconds = (found.field(name).cast(pa.float64()).to_numpy() for name in ("value", "time"))
-        times_ms = np.rint(seconds.clip(-_MOST_SECONDS, _MOST_SECONDS) * 1000).astype(np.int64)
+        times_ms = np.rint(seconds.clip(-_MAX_SECONDS, _MAX_SECONDS) * 1000).astype(np.int64)
         order = np.argsort(numbers, kind="stable")
         offsets = np.concatenate(([0], np.cumsum(np.bincount(numbers, minlength=len(labels)))))
         return Series(labels, offsets, times_ms[order], values[order])

@@ -18,14 +18,14 @@ from ingest.text.units import counted
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
 #: The number of profiles after which a sender counts as regular. A regular sender counts as stopped once it has missed
 #: the given number of pushes and has been silent for the given time.
-_LEAST_PROFILES, _MISSING_PROFILES, _STOPPED_MS = 10, 10, 10 * _MINUTE_MS
+_MIN_PROFILES, _MISSING_PROFILES, _STOPPED_MS = 10, 10, 10 * _MINUTE_MS
 #: A shorter timeout for agents that do not profile forked children. If the children do all the work, such an agent only
 #: ever sends profiles of the program's startup.
 _STOPPED_AFTER_START_MS = 2 * _MINUTE_MS
 #: The period over which a service's activity is measured.
 RECENT_MS = 10 * _MINUTE_MS
 #: A program counts as idle if it was observed for at least this long and used less than this share of a core.
-_LEAST_SPAN_MS, _QUIET_SHARE = 2 * _MINUTE_MS, 0.003
+_MIN_SPAN_MS, _QUIET_SHARE = 2 * _MINUTE_MS, 0.003
 #: A program counts as only waiting if at least this share of its wall time is in waiting functions.
 _ONLY_WAITING = 0.99
 _EXPECTED = "This is expected if the program is idle or has exited."
@@ -109,7 +109,7 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
         sender.last_ms = max(sender.last_ms, document["at_ms"])
         sender.profiles += row.count
         sender.empty += row.count if document["verdict"] == PushStatus.EMPTY else 0
-        if row.count >= _LEAST_PROFILES:
+        if row.count >= _MIN_PROFILES:
             period_ms = (document["at_ms"] - row.first_ms) / (row.count - 1)
             sender.period_ms = min(sender.period_ms or period_ms, period_ms)
     return sorted(senders.values(), key=lambda sender: -sender.last_ms)
@@ -126,14 +126,14 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
     sees_no_forks = sender.client in SEES_NO_FORKS
     since_last_ms = now_ms - sender.last_ms
     patience_ms = max(_STOPPED_AFTER_START_MS if sees_no_forks else _STOPPED_MS, _MISSING_PROFILES * sender.period_ms)
-    if sender.empty == sender.profiles >= _LEAST_PROFILES:
+    if sender.empty == sender.profiles >= _MIN_PROFILES:
         notes.append(Note(Topic.EMPTY, f"All {sender.profiles} profiles were empty.", _if_busy(sender)))
     elif is_latest and since_last_ms > patience_ms and (sender.period_ms or sees_no_forks):
         before = f"{sender.profiles} in {_shown(sender.last_ms - sender.first_ms)}"
         notes.append(Note(Topic.SILENT, f"No profile for {_shown(since_last_ms)}, after {before}.", _if_busy(sender)))
     elif is_latest and work is not None:
         span_ms = sender.last_ms - max(sender.first_ms, now_ms - RECENT_MS)
-        if span_ms >= _LEAST_SPAN_MS and (text := _quiet(work, span_ms)):
+        if span_ms >= _MIN_SPAN_MS and (text := _quiet(work, span_ms)):
             notes.append(Note(Topic.QUIET, text, _if_busy(sender)))
     if is_latest and work is not None and work.missing_label:
         notes.append(_without_releases(sender, work.missing_label))

@@ -22,7 +22,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from ingest.metrics.remote_histograms import read_histograms
-from ingest.metrics.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
+from ingest.metrics.sent_samples import MAX_EXEMPLARS, Exemplar, Metadata, SentSamples
 from ingest.metrics.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.decompression import decompress
@@ -35,7 +35,7 @@ from ingest.profiles.stacks.columns import I64, Labels
 
 _SNAPPY: Final = pa.Codec("snappy")
 #: Snappy's maximum expansion ratio: a 3-byte copy element yields 64 bytes.
-_MOST_GROWTH: Final = 22
+_MAX_GROWTH: Final = 22
 #: Maximum size of the length prefix, a 32-bit varint.
 _LENGTH_BYTES: Final = 5
 #: Limit on the expanded size of all labels. A small request can reference a long string a million times.
@@ -63,7 +63,7 @@ def _decode_snappy(body: bytes, bound: int) -> tuple[int, bytes | Rejection]:
     if size_bytes > bound:
         return size_bytes, b""
     with suppress(OSError, ValueError):
-        if size_bytes <= _MOST_GROWTH * len(body):
+        if size_bytes <= _MAX_GROWTH * len(body):
             return size_bytes, _SNAPPY.decompress(body, size_bytes, asbytes=True)
     return 0, Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy, or it is damaged.")
 
@@ -162,14 +162,14 @@ def _points(samples: Fields) -> tuple[I64, NDArray[np.float64]]:
 
 
 def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels]]) -> list[Exemplar]:
-    """Decode at most ``MOST_EXEMPLARS`` evenly spaced exemplars.
+    """Decode at most ``MAX_EXEMPLARS`` evenly spaced exemplars.
 
     ``labels_of`` is called with the exemplars' label fields and the number of exemplars, and returns the labels of each
     exemplar.
     """
     if not len(found):
         return []
-    some = found.some(MOST_EXEMPLARS)
+    some = found.some(MAX_EXEMPLARS)
     fields, count = some.inner(), len(some)
     times_ms, values = fields.of(3, VARINT).numbers(count), fields.of(2, FIXED64).bits(count).view(np.float64)
     own = [

@@ -14,7 +14,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, Labels
 
 #: Maximum number of exemplars read per request, sampled evenly from it.
-MOST_EXEMPLARS: Final = 20
+MAX_EXEMPLARS: Final = 20
 #: The bits of Prometheus' stale marker, in a sample's value or a histogram's sum.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
 

@@ -16,7 +16,7 @@ import numpy as np
 
 from ingest.jit.compilation import DIRECT_KERNELS, OptionalKernels
 from ingest.profiles import fast_path_kernels as kernels
-from ingest.profiles.label_set_kernels import HAS_REPEATED_NAME, LONGEST_VALUE, MOST_LABELS, digest_label_sets
+from ingest.profiles.label_set_kernels import HAS_REPEATED_NAME, LONGEST_VALUE, MAX_LABELS, digest_label_sets
 from ingest.profiles.labels.sample_labels import (
     BEFORE_TEXT,
     BETWEEN_SETS,
@@ -224,7 +224,7 @@ class FastPathDecoder:
         return (
             not (limits.ingestion_relabeling_rules or summary[HAS_REPEATED_NAME])
             and summary[LONGEST_VALUE] <= limits.max_label_value_length
-            and len(sender) + summary[MOST_LABELS] <= limits.max_label_names_per_series
+            and len(sender) + summary[MAX_LABELS] <= limits.max_label_names_per_series
             and len(names) <= _MAX_CACHED_BYTES
             and _can_extend(tuple(dict(sender)), names, limits.max_label_name_length)
         )

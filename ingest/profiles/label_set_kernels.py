@@ -14,7 +14,7 @@ from ingest.profiles.stacks.columns import I64, U8, U64
 
 #: Indices into the summary of the label sets: the most labels in a set, the bytes of the longest value, and whether a
 #: set has a name twice.
-MOST_LABELS, LONGEST_VALUE, HAS_REPEATED_NAME = range(3)
+MAX_LABELS, LONGEST_VALUE, HAS_REPEATED_NAME = range(3)
 SUMMARY_SIZE = 3
 #: The most distinct label names per profile. They are sorted by insertion.
 MAX_NAMES = 256
@@ -82,7 +82,7 @@ def _append_sets(samples: I64, labels: I64, members: I64, rank: I64, texts: I64,
             summary[HAS_REPEATED_NAME] |= at > first and texts[at - 2] == key
             texts[at], texts[at + 1] = key, labels[row, 1]
             used += 2
-        summary[MOST_LABELS] = max(summary[MOST_LABELS], (used - first) // 2)
+        summary[MAX_LABELS] = max(summary[MAX_LABELS], (used - first) // 2)
     return used
 
 

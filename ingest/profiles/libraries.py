@@ -18,7 +18,7 @@ LANGUAGES: Final = {
     "php": "PHP", "ruby": "Ruby", "rust": "Rust",
 }  # fmt: skip
 #: Only the start of a name and the end of a path are examined, since that is where the library appears.
-_MOST_CHARS: Final = 512
+_MAX_CHARS: Final = 512
 #: Java packages are cut to this many components, as in ``org.apache.kafka`` and ``java.util.regex``.
 _JAVA_PARTS: Final = 3
 
@@ -52,11 +52,11 @@ _KERNEL: Final = re.compile(r"\[?(?:kernel|vmlinu[xz])\b")
 
 def library_of(name: str, file: str = "", binary: str = "") -> str:
     """Return the library of a function, given its name, source file and binary. Any of them may be empty."""
-    name, file = name[:_MOST_CHARS], file[-_MOST_CHARS:].replace("\\", "/")
+    name, file = name[:_MAX_CHARS], file[-_MAX_CHARS:].replace("\\", "/")
     if written := _FILE_IN_NAME.fullmatch(name):
         file = file or (written["before"] or written["behind"] or written["script"]).replace("\\", "/")
         name = written["function"] or name
-    return _by_file(name, file) or _by_name(name) or _native(name, binary[-_MOST_CHARS:])
+    return _by_file(name, file) or _by_name(name) or _native(name, binary[-_MAX_CHARS:])
 
 
 def language_and_name(library: str) -> tuple[str, str]:

@@ -43,7 +43,7 @@ _REDUCING: Final[Mapping[str, int]] = {
 }
 #: Aggregations that can be computed page by page, and the operation that combines the partial results.
 FOLDED: Final[Mapping[str, str]] = {"sum": "sum", "min": "min", "max": "max", "count": "sum", "group": "group"}
-_MOST: Final = 2**62
+_MAX_COUNT: Final = 2**62
 #: Aggregations that do no arithmetic, and so treat floats and histograms alike.
 _OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio", "limitk"})
 
@@ -203,7 +203,7 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
         present = vector.present & mask
         return vector.where(mask).selected(np.flatnonzero(present.any(axis=1)))
     members = Members(vector, group_of)
-    counts = np.clip(parameter, 0, _MOST).astype(np.int64)
+    counts = np.clip(parameter, 0, _MAX_COUNT).astype(np.int64)
     keys = {"topk": -members.values, "bottomk": members.values}.get(operation, np.zeros(len(members.values)))
     is_chosen = np.zeros(len(members.values), np.bool_)
     kernels.mark_smallest(keys, members.low, members.high, counts, is_chosen)

@@ -10,7 +10,7 @@ from ingest.profiles.labels.relabel import RelabelRule
 from ingest.promql.series import Labels, QueryError, Vector, with_label
 
 _DIGITS: Final = re.compile(r"(\d+)")
-_MOST_DIGITS: Final = 18
+_MAX_DIGITS: Final = 18
 
 
 def label_replace(vector: Vector, target: str, replacement: str, source: str, regex: str) -> Vector:
@@ -58,7 +58,7 @@ def sorted_by_label(vector: Vector, names: Sequence[str], *, descending: bool) -
 def _natural(text: str) -> tuple[tuple[int, int, str], ...]:
     """Return a key that orders "a2" before "a10"."""
     return tuple(
-        (0, int(part), "") if part.isdecimal() and len(part) <= _MOST_DIGITS else (1, 0, part)
+        (0, int(part), "") if part.isdecimal() and len(part) <= _MAX_DIGITS else (1, 0, part)
         for part in _DIGITS.split(text)
         if part
     )

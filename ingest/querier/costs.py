@@ -31,7 +31,7 @@ Order = Literal["self", "total"]
 HOURS_OF_MONTH: Final = 730
 #: Minimum averaging period, unless the range itself is shorter. A minimum is needed because the first profile also
 #: covers time before its timestamp.
-_LEAST_MS: Final = 3_600_000
+_MIN_MS: Final = 3_600_000
 _USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 _compute: Any = pc
 
@@ -44,7 +44,7 @@ class CostQuery:
     choice: CostFilter
     order: Order
     limit: int  #: maximum rows per list
-    least_ms: int = _LEAST_MS  #: the minimum averaging period
+    least_ms: int = _MIN_MS  #: the minimum averaging period
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
 
 
-def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _LEAST_MS) -> int:
+def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
     """Return the start of the period over which CPU usage is averaged.
 
     ``first_ms`` is the time of the range's first profile. Time before the first profile is excluded, so that a new

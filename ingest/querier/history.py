@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 #: Whole hours from 1970 until the largest time in int64 nanoseconds.
-_MOST_HOURS: Final = (2**63 - 1) // (MS_PER_HOUR * NS_PER_MS)
+_MAX_HOURS: Final = (2**63 - 1) // (MS_PER_HOUR * NS_PER_MS)
 #: Number of roll-ups fetched concurrently. Round trips to the bucket dominate the latency.
 _AT_ONCE: Final = 8
 
@@ -298,7 +298,7 @@ class History:
 
 def whole_hours(first_ms: int, last_ms: int) -> Span:
     """Round an inclusive range outward to whole hours. The end is capped to fit int64 nanoseconds."""
-    return Span(first_ms // MS_PER_HOUR * MS_PER_HOUR, min(last_ms // MS_PER_HOUR + 1, _MOST_HOURS) * MS_PER_HOUR)
+    return Span(first_ms // MS_PER_HOUR * MS_PER_HOUR, min(last_ms // MS_PER_HOUR + 1, _MAX_HOURS) * MS_PER_HOUR)
 
 
 def _hours_of(min_time_ns: int, max_time_ns: int) -> Span:

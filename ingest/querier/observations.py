@@ -17,7 +17,7 @@ from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 #: Number of steps per side.
 STEPS: Final = 48
 #: Steps are not refined below this length, because profiles that are close in time say little more than one does.
-_LEAST_REFINED_MS: Final = MS_PER_MINUTE
+_MIN_REFINED_MS: Final = MS_PER_MINUTE
 #: Labels that agents and collectors use to identify an instance of a service.
 INSTANCE_LABELS: Final = (
     "container_id", "host", "host_name", "hostname", "instance", "k8s_pod_name", "kubernetes_pod_name", "pid", "pod",
@@ -43,7 +43,7 @@ def refined_step_ms(step_ms: int, filled: int) -> int:
 
     This happens, for example, with a recent release or a job that runs once an hour.
     """
-    return min(step_ms, max(_LEAST_REFINED_MS, step_ms * filled // STEPS)) if filled else step_ms
+    return min(step_ms, max(_MIN_REFINED_MS, step_ms * filled // STEPS)) if filled else step_ms
 
 
 def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:

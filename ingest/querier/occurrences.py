@@ -22,7 +22,7 @@ from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, rea
 from ingest.time_units import MS_PER_HOUR
 
 #: Maximum number of result rows, counting each profile type separately. A search with more rows is too broad.
-MOST: Final = 10_000
+MAX_OCCURRENCES: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,11 +73,11 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
     tables: list[Any] = []
     for _, rollup, found in history.read_each(query.tenants, requested, read, missing):
         tables += [_without_deleted(table, rollup.deletions, missing) for table in found]
-        if sum(table.num_rows for table in tables) > 2 * MOST:
+        if sum(table.num_rows for table in tables) > 2 * MAX_OCCURRENCES:
             tables = [added(tables)]
-            if tables[0].num_rows > MOST:
+            if tables[0].num_rows > MAX_OCCURRENCES:
                 message = (
-                    f"The search matches more than {MOST} combinations of functions, services and releases. "
+                    f"The search matches more than {MAX_OCCURRENCES} combinations of functions, services and releases. "
                     "Enter more of the function name."
                 )
                 raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))

@@ -13,7 +13,7 @@ from ingest.time_units import NS_PER_MS
 #: Largest timestamp in milliseconds that fits int64 when converted to nanoseconds.
 MAX_MS: Final = (2**63 - 1) // NS_PER_MS - 1
 #: Step limit for gauges, which have a value in every step even if there are few profiles.
-_MOST_STEPS: Final = 100_000
+_MAX_STEPS: Final = 100_000
 
 
 def check_step(step_ms: int) -> None:
@@ -31,8 +31,8 @@ def over_time(
     """
     start_ms, end_ms = bounds
     is_gauge = sel.is_gauge and op is ReadOp.POINTS
-    if is_gauge and end_ms - start_ms > _MOST_STEPS * step_ms:
-        message = f"The range has more than {_MOST_STEPS} steps. Choose a longer step."
+    if is_gauge and end_ms - start_ms > _MAX_STEPS * step_ms:
+        message = f"The range has more than {_MAX_STEPS} steps. Choose a longer step."
         raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
     return ReadRequest(
         op,

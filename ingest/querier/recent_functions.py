@@ -20,7 +20,7 @@ from ingest.querier.types import Selection, whole
 #: The step length, which gives about twenty profiles per process. Fewer profiles give unreliable values for a function.
 STEP_MS: Final = 5 * 60_000
 #: Maximum number of queries. Each step of each series costs one query.
-_MOST_QUERIES: Final = 300
+_MAX_QUERIES: Final = 300
 
 
 def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -> list[HistoryLine]:
@@ -60,7 +60,7 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
 
 
 def _check(queries: int) -> None:
-    if queries > _MOST_QUERIES:
+    if queries > _MAX_QUERIES:
         raise QueryError("the query covers too many services and releases; select fewer, or a shorter range")
 
 

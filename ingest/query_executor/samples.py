@@ -36,7 +36,7 @@ OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
 #: a source returns only the sample count.
 MAX_SAMPLES: Final = 3_000_000
 #: Buffered samples are deduplicated across blocks once there are more than this.
-_MOST_HELD: Final = 4 * MAX_SAMPLES
+_MAX_HELD: Final = 4 * MAX_SAMPLES
 #: Approximate weight of each run of series in a ``weights`` reply.
 _RUN_WEIGHT: Final = 20_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
@@ -100,7 +100,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
                 held += found[-1].weight
                 if 0 < page.most < held:
                     return _weights(request, chain(read, [part], parts), damaged)
-                if held > _MOST_HELD:
+                if held > _MAX_HELD:
                     found = merged_by_kind(found)
                     held = sum(kind.weight for kind in found)
                     if held > MAX_SAMPLES:

@@ -22,7 +22,7 @@ from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_SECOND
 
 #: Profiles that are closer in time than this count as one observation.
-_LEAST_STEP_MS: Final = 5 * MS_PER_SECOND
+_MIN_STEP_MS: Final = 5 * MS_PER_SECOND
 #: Read around the CPU profiles, because an upload with calls has no CPU profile if no sample fell into it.
 _MARGIN_MS: Final = 60 * MS_PER_SECOND
 
@@ -72,7 +72,7 @@ class PerCallComparer:
         """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""
         start_ms, end_ms = self._querier.bounds(sel)
         filled = log.value(with_profiles(self._querier, sel))
-        margin_ms = max(_MARGIN_MS, (STEPS * _LEAST_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
+        margin_ms = max(_MARGIN_MS, (STEPS * _MIN_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
         return replace(
             sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=min(end_ms, filled.end_ms + margin_ms)
         )

@@ -21,10 +21,10 @@ from ingest.time_units import MS_PER_HOUR
 _BY_HOUR_MS: Final = 3 * 24 * MS_PER_HOUR
 #: Number of steps per range, and the number of steps a value must be absent for its return to count as a release.
 _STEPS, _QUIET_STEPS = 120, 6
-_LEAST_STEP_MS: Final = 1000
+_MIN_STEP_MS: Final = 1000
 _FINE_STEP_MS: Final = 15_000
 #: Each gap in the roll-ups costs one query. With more gaps than this, a single query reads the whole range.
-_MOST_GAPS: Final = 4
+_MAX_GAPS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +115,7 @@ class Releases:
         """
         if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (found := self._from_sums(sel, label)) is not None:
             return found
-        step_ms = max(_LEAST_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
+        step_ms = max(_MIN_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         result = self._collect_steps(sel, label, step_ms, seen)
         return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
@@ -146,7 +146,7 @@ class Releases:
         sums = self._history.of(
             HistoryQuery(sel.tenants, None, sel.matchers, sel.profile_type, sel.start_ms, sel.end_ms, MS_PER_HOUR, by)
         )
-        if len(sums.missing) > _MOST_GAPS:
+        if len(sums.missing) > _MAX_GAPS:
             return None
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         for line in sums.lines:

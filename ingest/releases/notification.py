@@ -26,7 +26,7 @@ WARM_UP_MS: Final = 30 * MS_PER_MINUTE
 #: Smallest change that is reported, as a share of the service's CPU time.
 SMALLEST_CHANGE: Final = 0.01
 #: Maximum number of functions per notification.
-_MOST_FINDINGS: Final = 5
+_MAX_FINDINGS: Final = 5
 
 Message = Mapping[str, Any]
 
@@ -118,8 +118,8 @@ def message_of(
         "before": release.before,
         "first_seen_ms": release.first_seen_ms,
         "verdict": found.verdict.value,
-        "findings": [function_document(one) for one in found.findings[:_MOST_FINDINGS]],
-        "handlers": [handler_document(one) for one in (found.handlers or ())[:_MOST_FINDINGS]],
+        "findings": [function_document(one) for one in found.findings[:_MAX_FINDINGS]],
+        "handlers": [handler_document(one) for one in (found.handlers or ())[:_MAX_FINDINGS]],
         "is_withdrawn": status.is_withdrawn,
         "is_rollback": status.is_rollback,
     }

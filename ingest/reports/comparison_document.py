@@ -8,7 +8,7 @@ from ingest.findings.findings import difference, explore
 from ingest.profiles.labels.selector import selector_text
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ChangeKind, FunctionChange
-from ingest.releases.analysis.summary import MOST_DESCRIBED, caveat, sentence
+from ingest.releases.analysis.summary import MAX_DESCRIBED, caveat, sentence
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames
@@ -68,7 +68,7 @@ def comparison_section(
 
     ``cores`` is the CPU usage of the comparison's right side.
     """
-    others = (describe_handler(other, escape=style.escape) for other in (one.found.handlers or ())[MOST_DESCRIBED:])
+    others = (describe_handler(other, escape=style.escape) for other in (one.found.handlers or ())[MAX_DESCRIBED:])
     return Section(
         title,
         verdict=one.found.verdict.value,

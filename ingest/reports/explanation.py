@@ -20,14 +20,14 @@ from ingest.releases.comparer import Comparer
 
 #: Smallest change in share that is reported.
 SMALLEST_CHANGE: Final = 0.01
-_MOST_FUNCTIONS: Final = 5
-_MOST_LINES: Final = 3
+_MAX_FUNCTIONS: Final = 5
+_MAX_LINES: Final = 3
 #: Lines with a smaller fraction of their function's total are omitted.
-_LEAST_OF_A_LINE: Final = 0.01
+_MIN_OF_A_LINE: Final = 0.01
 #: Number of time steps used to find the newest revision in a range.
 _REVISION_STEPS: Final = 200
 #: Minimum share of unchanged code that is needed to estimate the change in load.
-_LEAST_UNCHANGED: Final = 0.05
+_MIN_UNCHANGED: Final = 0.05
 
 
 class Line(NamedTuple):
@@ -55,7 +55,7 @@ class Explanation:
 
         If no cause was identified, these are the functions that changed most.
         """
-        return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
+        return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MAX_FUNCTIONS]
 
     def added_share(self, one: FunctionChange) -> float:
         """Return the cost that a function added at equal load, as a share of the new total.
@@ -69,7 +69,7 @@ class Explanation:
         causes = [cause for cause in self.found.findings if cause.is_cause]
         before = 1 - sum(cause.left_share for cause in causes)
         after = 1 - sum(cause.right_share for cause in causes)
-        scale = after / before if min(before, after) >= _LEAST_UNCHANGED else 1.0
+        scale = after / before if min(before, after) >= _MIN_UNCHANGED else 1.0
         added = one.right_share - one.left_share * scale
         return added if added * one.points > 0 else one.points / 100
 
@@ -122,7 +122,7 @@ class Explainer:
         profile, repository = whole(self.querier.merge_by_location(selection)), self._repository(selection)
         found = {}
         for name in functions:
-            of = lines_of_function(profile, name, _MOST_LINES)
+            of = lines_of_function(profile, name, _MAX_LINES)
             found[name] = tuple(
                 Line(
                     one.file,
@@ -131,7 +131,7 @@ class Explainer:
                     (repository and source_address(repository, one.file, one.line)) or "",
                 )
                 for one in sorted(of.lines, key=lambda one: -one.total_value)
-                if one.file and one.total_value >= _LEAST_OF_A_LINE * of.total_value
+                if one.file and one.total_value >= _MIN_OF_A_LINE * of.total_value
             )
         return found
 

@@ -16,13 +16,13 @@ from ingest.text.units import share
 
 ROW_PIXELS: Final = 18
 #: Minimum fraction of the total width for a frame to be drawn, and to be labelled.
-_LEAST_DRAWN, _LEAST_NAMED = 0.004, 0.04
-_MOST_ROWS: Final = 24
+_MIN_DRAWN, _MIN_NAMED = 0.004, 0.04
+_MAX_ROWS: Final = 24
 #: Rows shown below a marked function when the graph is cropped.
 _ROWS_BELOW: Final = 6
 _ROUND_FACTORS: Final = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _BARS: Final = "▁▂▃▄▅▆▇█"
-_MOST_BARS: Final = 14
+_MAX_BARS: Final = 14
 
 
 class Box(NamedTuple):
@@ -55,13 +55,13 @@ class FlameGraphPicture:
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
     """Lay out a flame graph. A graph that is too deep is cropped to the rows around its widest highlighted frame."""
-    drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _LEAST_DRAWN * graph.total]
+    drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _MIN_DRAWN * graph.total]
     rows = max((one.depth + 1 for one in drawn), default=0)
     widest = max((one for one in drawn if one.depth and one.name in marks), key=lambda one: one.total, default=None)
     # Without a marked frame, start where the stacks begin to diverge.
-    trunk = max((one.depth for one in drawn if one.total >= (1 - _LEAST_NAMED) * graph.total), default=0)
-    wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MOST_ROWS
-    first = max(0, min(wanted, rows - _MOST_ROWS))
+    trunk = max((one.depth for one in drawn if one.total >= (1 - _MIN_NAMED) * graph.total), default=0)
+    wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MAX_ROWS
+    first = max(0, min(wanted, rows - _MAX_ROWS))
     boxes = [
         Box(
             shown(one.name),
@@ -69,14 +69,14 @@ def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Cal
             _percent(one.start / graph.total),
             ROW_PIXELS * (one.depth - first),
             _percent(one.total / graph.total),
-            one.total >= _LEAST_NAMED * graph.total,
+            one.total >= _MIN_NAMED * graph.total,
             marks.get(one.name, "") if one.depth else "",
             "" if marks else colour(one.name),
         )
         for one in drawn
-        if first <= one.depth < first + _MOST_ROWS
+        if first <= one.depth < first + _MAX_ROWS
     ]
-    return FlameGraphPicture(caption, boxes, first, max(0, rows - first - _MOST_ROWS))
+    return FlameGraphPicture(caption, boxes, first, max(0, rows - first - _MAX_ROWS))
 
 
 class Tick(NamedTuple):
@@ -130,9 +130,7 @@ class Chart:
     @property
     def bars(self) -> str:
         """The chart's values as Unicode block characters, for formats without images."""
-        parts = np.array(
-            [part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MOST_BARS))]
-        )
+        parts = np.array([part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MAX_BARS))])
         return "".join(_BARS[round(one)] for one in (len(_BARS) - 1) * parts / (parts.max() or 1.0))
 
 

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.findings.thresholds import LEAST_CORES, MORE_THAN_USUAL
+from ingest.findings.thresholds import MIN_CORES, MORE_THAN_USUAL
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
@@ -25,8 +25,8 @@ from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
 from ingest.time_units import MS_PER_HOUR
 
 #: Maximum number of comparisons in a report, and of comparisons with flame graphs.
-MOST_COMPARED: Final = 30
-MOST_DRAWN: Final = 5
+MAX_COMPARED: Final = 30
+MAX_DRAWN: Final = 5
 #: A rise by this fraction of all cores is reported even if it is below the absolute threshold.
 _PART_OF_ALL: Final = 0.02
 #: Maximum length of each side of a comparison. One day covers the daily load cycle.
@@ -117,11 +117,11 @@ class Reporter:
         memory, running = reader.memory(period), reader.running(period, services)
         report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
-        least = min(LEAST_CORES, _PART_OF_ALL * report.cores)
+        least = min(MIN_CORES, _PART_OF_ALL * report.cores)
         candidates = [one for usage in services for one in self._candidates(usage, period, least)]
         candidates.sort(key=lambda one: -abs(one.rise))
         events: list[Event] = []
-        for one in candidates[:MOST_COMPARED]:
+        for one in candidates[:MAX_COMPARED]:
             if self.has_time():
                 with _noting(failures):
                     events.append(Event(one, explainer.compared(one.left, one.right)))
@@ -134,7 +134,7 @@ class Reporter:
             if event.added_cores is not None and (at == 0 or self.has_time()):
                 with _noting(failures):
                     found = explainer.with_lines(event.explanation)
-                    events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MOST_DRAWN else found)
+                    events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MAX_DRAWN else found)
         if service and services:
             whole_period = self._selection(services[0], period.from_ms, period.until_ms)
             with _noting(failures):

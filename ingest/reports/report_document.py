@@ -30,14 +30,14 @@ from ingest.reports.wording import Style, change, format_time, length, number
 from ingest.text.units import counted, quantity, share
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
-_MOST_SERVICES: Final = 50
-_MOST_FUNCTIONS: Final = 10
-_MOST_HANDLERS: Final = 20
+_MAX_SERVICES: Final = 50
+_MAX_FUNCTIONS: Final = 10
+_MAX_HANDLERS: Final = 20
 #: Maximum number of changes or names in a summary.
 _MAX_LISTED: Final = 5
 #: The report warns if its figures cover less than this fraction of the requested period.
 _NEARLY_ALL: Final = 0.98
-#: Candidate tick intervals. The shortest that gives at most ``_MOST_TICKS`` ticks is used.
+#: Candidate tick intervals. The shortest that gives at most ``_MAX_TICKS`` ticks is used.
 _TICK_MS: Final = (
     *(60_000 * one for one in (1, 5, 10, 30, 60, 180, 360, 720)),
     MS_PER_DAY,
@@ -45,7 +45,7 @@ _TICK_MS: Final = (
     MS_PER_WEEK,
     2 * MS_PER_WEEK,
 )
-_MOST_TICKS: Final = 7
+_MAX_TICKS: Final = 7
 _COST: Final = (Column("Cores", "number"), Column("Share", "number"), Column("Cost", "number"))
 
 
@@ -228,9 +228,9 @@ def _services(report: Report, style: Style) -> Section:
             quantity(round(report.memory[one.name]), "bytes") if one.name in report.memory else "",
             style.escape(report.running[one.name]),
         ]
-        for one in report.services[:_MOST_SERVICES]
+        for one in report.services[:_MAX_SERVICES]
     ]
-    if rest := report.services[_MOST_SERVICES:]:
+    if rest := report.services[_MAX_SERVICES:]:
         line = added([one.line for one in rest])
         rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
@@ -244,7 +244,7 @@ def _services(report: Report, style: Style) -> Section:
 
 
 def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
-    selection, listed = _selection(report, report.services[0]), calls.rows[:_MOST_HANDLERS]
+    selection, listed = _selection(report, report.services[0]), calls.rows[:_MAX_HANDLERS]
 
     def link(handler: Handler) -> str:
         return style.url(per_call(replace(selection, matchers=(*selection.matchers, *handler.matchers))))
@@ -282,7 +282,7 @@ def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
             share(value, graph.total),
             style.money(cores, report.period.length_ms),
         ]
-        for name, value in (+own).most_common(_MOST_FUNCTIONS)
+        for name, value in (+own).most_common(_MAX_FUNCTIONS)
     ]
     cut = [
         f"Frames too small for the flame graph make up {share(graph.hidden, graph.total)} and are not attributed "
@@ -304,7 +304,7 @@ def _selection(report: Report, usage: Usage) -> Selection:
 def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick], zone: tzinfo) -> Chart:
     chart = Chart(line, before, marks=marks)
     dashed = "" if chart.before is None else f"; the dashed line shows the previous {length(period.length_ms)}"
-    every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
+    every_ms = next((one for one in _TICK_MS if period.length_ms <= _MAX_TICKS * one), _TICK_MS[-1])
     form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
     times = _round_times(period.from_ms, period.until_ms - every_ms // 2, every_ms, zone)
     ticks = [tick((one - period.from_ms) / period.length_ms, format_time(one, form, zone)) for one in times]

@@ -34,9 +34,9 @@ _MAX_NAME: Final = 255
 _MAX_TEXT: Final = 4096
 #: Maximum total length of a group's templates, which are parsed when the group is loaded.
 MAX_TEMPLATE_CHARS: Final = 200_000
-_LEAST_INTERVAL_MS: Final = 1_000
-_MOST_SECONDS: Final = 366 * 86_400
-_MOST_RESULTS: Final = 10**9 - 1
+_MIN_INTERVAL_MS: Final = 1_000
+_MAX_SECONDS: Final = 366 * 86_400
+_MAX_RESULTS: Final = 10**9 - 1
 
 _FILE: Final = frozenset({"groups"})
 #: Mimir's extra fields. Evaluations are always aligned here, and ``evaluation_delay`` is the old ``query_offset``.
@@ -166,7 +166,7 @@ def _group(node: yaml.Node) -> Group:
         raise _fault(fields["source_tenants"], "source_tenants is not supported: a rule can query only its own tenant")
     limit = _count(fields.get("limit"))
     interval_ms = _duration(fields.get("interval")) or 0
-    if 0 < interval_ms < _LEAST_INTERVAL_MS:
+    if 0 < interval_ms < _MIN_INTERVAL_MS:
         raise _fault(fields["interval"], "interval must be at least one second")
     return Group(
         _name(fields, "name", node),
@@ -273,8 +273,8 @@ def _count(node: yaml.Node | None) -> int:
     count = parse_count(text)
     if count is None:
         raise _fault(node, no_count(text).rstrip("."))
-    if not 0 <= count <= _MOST_RESULTS:
-        raise _fault(node, f"{text[:40]} is not from 0 to {_MOST_RESULTS}")
+    if not 0 <= count <= _MAX_RESULTS:
+        raise _fault(node, f"{text[:40]} is not from 0 to {_MAX_RESULTS}")
     return count
 
 
@@ -286,7 +286,7 @@ def _duration(node: yaml.Node | None) -> int | None:
     seconds = parse_duration(text, needs_unit=True)
     if seconds is None:
         raise _fault(node, no_duration(text).rstrip("."))
-    if seconds > _MOST_SECONDS:
+    if seconds > _MAX_SECONDS:
         raise _fault(node, f"{text[:40]} is longer than a year")
     return round(seconds * 1000)
 

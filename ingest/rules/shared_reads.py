@@ -33,9 +33,9 @@ _READ_SAMPLES: Final = 20_000
 #: Longer ranges are read in pages instead of being shared, because they may span any number of blocks.
 _LONGEST_MS: Final = 6 * 3_600_000
 #: After this many writes to a metric, such as ``ALERTS``, reading it again is faster than merging the writes.
-_MOST_WRITES: Final = 8
+_MAX_WRITES: Final = 8
 #: Limits for a combined read, which joins metric names in a regular expression: metrics, name syntax and range.
-_MOST_METRICS: Final = 100
+_MAX_METRICS: Final = 100
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9_:]{1,500}")
 _LONGEST_JOINT_MS: Final = 15 * 60_000
 
@@ -109,7 +109,7 @@ class SharedReads:
         by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
             for key in [key for key in self._reads if key.metric in by_metric and key.tenant == tenant]:
-                if is_stored and samples.histograms is None and len(self._reads[key][0].written) < _MOST_WRITES:
+                if is_stored and samples.histograms is None and len(self._reads[key][0].written) < _MAX_WRITES:
                     own = samples.selected(np.array(by_metric[key.metric]))
                     self._sizes[key] = self._sizes.get(key, 0) + _size(own)
                     for read in self._reads[key]:
@@ -218,7 +218,7 @@ class SharedReads:
             if is_small(metric, family) and (other := key._replace(metric=metric)) not in self._reads:
                 yield other, family
                 budget, count = budget - family.whole_size, count + 1
-                if count == _MOST_METRICS:
+                if count == _MAX_METRICS:
                     return
 
     def _store(self, key: _Key, read: _Read, series: Series) -> None:

@@ -23,7 +23,7 @@ _COUNTED_TWICE: Final = 1.2
 #: About ten wall samples at the default rate.
 _ENOUGH_SAMPLED_NS: Final = 500_000_000
 #: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.
-_MOST_MISSED_NS: Final = 150_000_000
+_MAX_MISSED_NS: Final = 150_000_000
 
 
 def split_duration(
@@ -54,7 +54,7 @@ def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:
     ``wall`` is in nanoseconds per call.
     """
     sampled = [one for one in wall if one.leaf != NOT_SAMPLED]
-    if _total(sampled) * calls < _ENOUGH_SAMPLED_NS or _total(wall) - _total(sampled) > _MOST_MISSED_NS:
+    if _total(sampled) * calls < _ENOUGH_SAMPLED_NS or _total(wall) - _total(sampled) > _MAX_MISSED_NS:
         return list(wall)
     factor = _total(wall) / _total(sampled)
     return [one.times(factor) for one in sampled]

@@ -17,13 +17,13 @@ from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
-_MOST_ROWS: Final = 20
+_MAX_ROWS: Final = 20
 #: A line is listed if it has this share of either column.
-_LEAST_SHARE: Final = 0.005
+_MIN_SHARE: Final = 0.005
 #: Only the largest lines of a function are paired, because the effort is quadratic.
-_MOST_PAIRED: Final = 40
+_MAX_PAIRED: Final = 40
 #: One line may be an edit of another if this fraction of their first characters matches.
-_SIMILAR, _MOST_CHARS = 0.6, 200
+_SIMILAR, _MAX_CHARS = 0.6, 200
 
 
 class SourceIndex:
@@ -170,15 +170,15 @@ def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceIndex) 
 
 
 def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
-    least = _LEAST_SHARE * sum(one.total for one in lines)
-    return [one for one in lines[:_MOST_ROWS] if abs(one.total) >= least or one.part(CostKind.QUERIES) >= 1]
+    least = _MIN_SHARE * sum(one.total for one in lines)
+    return [one for one in lines[:_MAX_ROWS] if abs(one.total) >= least or one.part(CostKind.QUERIES) >= 1]
 
 
 def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:
     """Pair the lines of two versions of a function, best match first."""
     rows: list[LineRow] = []
     used: set[LineCosts] = set()
-    candidates = [(_likeness(*pair), pair) for pair in product(new[:_MOST_PAIRED], old[:_MOST_PAIRED])]
+    candidates = [(_likeness(*pair), pair) for pair in product(new[:_MAX_PAIRED], old[:_MAX_PAIRED])]
     for likeness, pair in sorted(candidates, key=lambda one: one[0], reverse=True):
         if likeness and used.isdisjoint(pair):
             rows.append(LineRow(*pair))
@@ -199,7 +199,7 @@ def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
         texts = ({text.strip() for text in one.sources.function_at(one.site).values()} for one in (old, new))
         if any(one.text in other for one, other in zip((new, old), texts, strict=True)):
             return ()
-        if SequenceMatcher(None, new.text[:_MOST_CHARS], old.text[:_MOST_CHARS]).ratio() < _SIMILAR:
+        if SequenceMatcher(None, new.text[:_MAX_CHARS], old.text[:_MAX_CHARS]).ratio() < _SIMILAR:
             return ()
     elif not (same_text or same_work or same_site):
         return ()

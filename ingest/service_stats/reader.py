@@ -17,7 +17,7 @@ from ingest.releases.calls.statistics import CallStats, StatsKey, read_call_stat
 from ingest.releases.queries import QueryLog
 
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
-_MOST_LISTED: Final = 20
+_MAX_LISTED: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def narrowed(sel: Selection, *matchers: Matcher) -> Selection:
 
 def including(sel: Selection, services: Collection[str]) -> Selection:
     """Restrict a selection to some services where that makes a query cheaper. The result may include others."""
-    if len(services) > _MOST_LISTED:
+    if len(services) > _MAX_LISTED:
         return sel
     if len(services) == 1:  # roll-ups have an index for this matcher
         return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=", *services))

@@ -15,7 +15,7 @@ from ingest.service_stats.reader import PageReader, release_of
 from ingest.service_stats.services import ServiceSummary
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
-_MOST_STEPS: Final = 64
+_MAX_STEPS: Final = 64
 #: The steps below a minute. A step spans at least two upload intervals, so that a late upload leaves no gap.
 _SHORT_STEPS_MS: Final = (20 * MS_PER_SECOND, 30 * MS_PER_SECOND)
 #: The upload interval that is assumed where many processes hide it.
@@ -41,8 +41,8 @@ class TimeGrid:
             # The last step of the activity is partial, and some uploads may be outstanding.
             end_ms = service.activity.totals[-1][0][0] - _USUAL_INTERVAL_MS // 2
         length_ms = max(1, end_ms - start_ms)
-        least_ms = max(2 * (interval_ms or _USUAL_INTERVAL_MS), length_ms / _MOST_STEPS)
-        longer_ms = unit_ms * -(-length_ms // (_MOST_STEPS * unit_ms))
+        least_ms = max(2 * (interval_ms or _USUAL_INTERVAL_MS), length_ms / _MAX_STEPS)
+        longer_ms = unit_ms * -(-length_ms // (_MAX_STEPS * unit_ms))
         step_ms = next((one for one in _SHORT_STEPS_MS if one >= least_ms), longer_ms)
         return cls(start_ms, step_ms, length_ms // step_ms)
 

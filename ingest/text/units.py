@@ -51,7 +51,7 @@ _EPOCH = re.compile(r"([0-9]+(?:[ _,][0-9]{3})*)(?:\.([0-9]+))?")
 _EPOCH_DIGITS = ((11, 9), (14, 6), (17, 3), (19, 0))
 #: Minimum digits of a Unix time. A shorter number would be a time before 1973, which a user who writes 30 does not
 #: mean.
-_LEAST_DIGITS = 9
+_MIN_DIGITS = 9
 _DATE = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})")
 #: The + of a time zone arrives as a space if it was not escaped in the URL.
 _ISO = re.compile(
@@ -63,7 +63,7 @@ _ISO = re.compile(
 #: Dates in a local format. They are not accepted, and are matched only to suggest the ISO form.
 _OTHER_DATE = re.compile(r"([0-9]{1,4})([./-])([0-9]{1,2})\2([0-9]{1,4})((?:[T ].*)?)")
 _MAX_NS = (1 << 63) - 1
-_LEAST_BARE_SECONDS = 60
+_MIN_BARE_SECONDS = 60
 #: Maximum length of a timestamp or duration.
 _MAX_CHARS = 64
 _EPOCH_START = datetime(1970, 1, 1, tzinfo=UTC)
@@ -130,7 +130,7 @@ def parse_period(text: str) -> float | None:
     the unit.
     """
     seconds = parse_duration(text)
-    return seconds if seconds is not None and seconds >= _LEAST_BARE_SECONDS else parse_duration(text, needs_unit=True)
+    return seconds if seconds is not None and seconds >= _MIN_BARE_SECONDS else parse_duration(text, needs_unit=True)
 
 
 def parse_stored_duration(text: str) -> float | None:
@@ -276,7 +276,7 @@ def _epoch_ns(text: str, zone: tzinfo) -> int | None:
     digits = digits.lstrip("0")
     if not digits:
         return 0
-    if len(digits) < _LEAST_DIGITS:
+    if len(digits) < _MIN_DIGITS:
         return None
     for most, power in _EPOCH_DIGITS:
         if len(digits) <= most:

@@ -19,7 +19,7 @@ ESCAPES: Final = (
 )
 _SCHEMES: Final = ("http", "https")
 #: Shorter strings are too common to treat as secrets, and so are plain words in a path, such as ``services``.
-_LEAST_SECRET: Final = 4
+_MIN_SECRET: Final = 4
 _LONGEST_WORD: Final = 12
 
 
@@ -77,5 +77,5 @@ def _secrets(parts: SplitResult) -> tuple[str, ...]:
     words = [*parts.path.split("/"), *parts.query.replace("=", "&").split("&")]
     candidates = [one for one in words if not (one.isalpha() and len(one) <= _LONGEST_WORD)]
     candidates += [parts.username or "", parts.password or ""]
-    found = {form for part in candidates for form in (part, unquote(part)) if len(form) >= _LEAST_SECRET}
+    found = {form for part in candidates for form in (part, unquote(part)) if len(form) >= _MIN_SECRET}
     return tuple(sorted(found, key=len, reverse=True))

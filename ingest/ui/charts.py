@@ -24,7 +24,7 @@ _HEADROOM: Final = 1.25
 _NAME_WIDTH: Final = 30
 #: The label of the scale takes up to this many percent of the width. Names that would cover it are at the bottom.
 _SCALE_WIDTH: Final = 42
-_LEAST_BARS, _MOST_BARS = 24, 64
+_MIN_BARS, _MAX_BARS = 24, 64
 _TICKS: Final = 5
 
 
@@ -98,8 +98,8 @@ def histogram_chart(now: DurationHistogram, before: DurationHistogram) -> dict[s
     """Lay out two histograms on a logarithmic axis, each as shares of its own calls. ``now`` must have calls."""
     index = {bound: round(math.log(max(bound, 1), BUCKET_FACTOR)) for bound in (*now.buckets, *before.buckets)}
     span = max(index.values()) - min(index.values()) + 1
-    per_bar = -(-span // _MOST_BARS)
-    margin = max(1, (_LEAST_BARS - span) // 2)
+    per_bar = -(-span // _MAX_BARS)
+    margin = max(1, (_MIN_BARS - span) // 2)
     first, count = min(index.values()) - margin * per_bar, -(-span // per_bar) + 2 * margin
 
     def edge(bar: float) -> str:

@@ -39,7 +39,7 @@ _FIGURES: Final = {
     "calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95", "p99": "p99", "failed": "Failed",
     "queries": "Queries per call",
 }  # fmt: skip
-_MOST_FAILURES: Final = 10
+_MAX_FAILURES: Final = 10
 #: The types whose totals need no query, because the page reads their stacks.
 _FROM_STACKS: Final = (CPU_TIME, QUERY_DURATION)
 
@@ -141,7 +141,7 @@ def _failures(
     for one in costs:
         counts[first.setdefault((one.leaf, one.line), one)] += round(one.value)
     rows, sources = [], SourceIndex(costs)
-    for one, count in counts.most_common(_MOST_FAILURES):
+    for one, count in counts.most_common(_MAX_FAILURES):
         raised_at = next(iter(one.stack()[1:]), NO_SITE)
         line = LineCosts(raised_at if one.line == NO_SITE else one.line, [one], sources)
         rows.append(

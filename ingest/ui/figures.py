@@ -10,7 +10,7 @@ from ingest.releases.calls.statistics import CallStats
 from ingest.text.units import quantity
 
 #: The smallest number of cores that is displayed.
-_LEAST_CORES: Final = 0.001
+_MIN_CORES: Final = 0.001
 _MINUS: Final = "\N{MINUS SIGN}"
 
 
@@ -18,8 +18,8 @@ def shown_cores(cores: float | None) -> str:
     """Format a number of cores with about three digits, so that columns line up."""
     if cores is None:
         return UNKNOWN
-    if cores < _LEAST_CORES / 2:
-        return f"< {_LEAST_CORES}" if cores else "0"
+    if cores < _MIN_CORES / 2:
+        return f"< {_MIN_CORES}" if cores else "0"
     return f"{cores:.{3 if cores < 0.9995 else 2 if cores < 9.995 else 1 if cores < 99.95 else 0}f}"
 
 

@@ -26,7 +26,7 @@ _NAMED_ROWS: Final = {
     OTHER_LINES: ("Smaller lines", ""),
 }
 _KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
-_MOST_LEAVES, _MOST_CALLERS, _CONTEXT_LINES = 4, 4, 3
+_MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
 #: A line that runs this many queries per call is marked as a possible N+1.
@@ -93,9 +93,9 @@ class LineTable:
             "parts": self._parts(parts) if self.is_per_call else [],
             "queries": shown_number(queries) if queries else "",
             "is_repeated": self.is_per_call and bool(queries) and repeated >= _MANY_QUERIES,
-            "statements": [self._leaf(one) for one in statements[:_MOST_LEAVES]],
-            "callees": [self._leaf(one) for one in callees[:_MOST_LEAVES] if callees[1:] or one.site[:2] != site[:2]],
-            "callers": line.callers[:_MOST_CALLERS],
+            "statements": [self._leaf(one) for one in statements[:_MAX_LEAVES]],
+            "callees": [self._leaf(one) for one in callees[:_MAX_LEAVES] if callees[1:] or one.site[:2] != site[:2]],
+            "callers": line.callers[:_MAX_CALLERS],
             "source": excerpt(line),
             "may_have_source": site.file.endswith(".py"),
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",

@@ -34,7 +34,7 @@ _DIFFERENCES: Final[dict[Measure, tuple[str, Callable[[float], str], str]]] = {
     Measure.SQL_TIME: ("sql_ns", shown_duration, " SQL"),
     Measure.CPU: ("cpu_ns", shown_duration, " CPU"),
 }
-_MOST_DIFFERENCES: Final = 2
+_MAX_DIFFERENCES: Final = 2
 
 
 def releases_tab(scope: ServiceScope) -> dict[str, Any]:
@@ -98,7 +98,7 @@ def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, str]:
         return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
     line = one.cause and f"{one.cause.site.file}:{one.cause.site.line}"
     show = "failed" if one.signs.get(Measure.FAILURES, 0) > 0 else ""
-    brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MOST_DIFFERENCES))
+    brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MAX_DIFFERENCES))
     return change | {"brief": brief, "address": scope.endpoint(one.handler, line=line, show=show)}
 
 

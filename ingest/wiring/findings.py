@@ -41,7 +41,7 @@ T = TypeVar("T")
 #: Range and step of sparklines. Function metrics are read from profiles for at most two hours.
 _CHART_MS, _STEP_MS, _CHART_TEXT = 80 * 60_000, 4 * 60_000, "80 minutes"
 #: Maximum number of rules whose alerts get a sparkline.
-_MOST_DRAWN: Final = 20
+_MAX_DRAWN: Final = 20
 #: Ticks between two analyses of a tenant.
 _TICKS_PER_ANALYSIS: Final = 4
 #: Tenants that have not pushed for this long are not analysed.
@@ -113,7 +113,7 @@ def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
     for group in group_alerts(groups_of((tenant,))):
         firing = [one.alert for one in group.alerts if one.alert.state is AlertState.FIRING]
         single += [(group.rule, firing[0])] if len(firing) == 1 else []
-    for rule, alert in single[:_MOST_DRAWN]:
+    for rule, alert in single[:_MAX_DRAWN]:
         if (vector := _series(tenant, rule.expr)) is None:
             continue
         name, unit = charted_quantity(rule)

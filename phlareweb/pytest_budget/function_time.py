@@ -20,7 +20,7 @@ from typing import Any, Final
 #: The placeholder for the stopwatch in the wrapper's source. It must not clash with a parameter name.
 _WATCH: Final = "_phlareweb_stopwatch"
 #: Maximum number of recursive functions to unwrap. Each lookup may scan all objects, which takes milliseconds.
-_MOST_RECURSIVE: Final = 20
+_MAX_RECURSIVE: Final = 20
 #: Calls per calibration run, and the number of runs. Several runs are needed because other threads add noise.
 _SAMPLE: Final = 100
 _SAMPLES: Final = 10
@@ -104,7 +104,7 @@ class Stopwatch:
 
         This prevents the wrapper from adding time and stack depth to every recursive call.
         """
-        if threading.get_ident() not in self._threads or len(self._recursive) >= _MOST_RECURSIVE:
+        if threading.get_ident() not in self._threads or len(self._recursive) >= _MAX_RECURSIVE:
             return
         started = time.thread_time()
         usual = called.__code__

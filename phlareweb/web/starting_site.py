@@ -30,7 +30,7 @@ _NEEDS_NO_KERNEL = re.compile(
 _RELOAD_SECONDS = 2
 #: The request body is drained up to the maximum push size, because a client reads the response only after it has sent
 #: the whole body.
-_PIECE_BYTES, _MOST_PIECES = 1 << 20, 128
+_PIECE_BYTES, _MAX_PIECES = 1 << 20, 128
 
 
 class StartingSite:
@@ -70,8 +70,8 @@ class StartingSite:
             page = render(request, "ingest/starting.html", {"progress": self._progress()}, status=503)
             page["Refresh"] = str(_RELOAD_SECONDS)
             return page
-        allow_body(_MOST_PIECES * _PIECE_BYTES)
-        for _ in range(_MOST_PIECES):
+        allow_body(_MAX_PIECES * _PIECE_BYTES)
+        for _ in range(_MAX_PIECES):
             if not request.read(_PIECE_BYTES):
                 break
         return rejection_response(why)

@@ -6,7 +6,7 @@ import { element } from './page.js';
 import { VirtualList } from './virtual_list.js';
 
 const INDENT = 14; // pixels per level
-const MOST_INDENT = 24; // levels of indentation
+const MAX_INDENT = 24; // levels of indentation
 const COLUMNS = ['Total', 'Self'], INVERTED_COLUMNS = ['Self by caller', 'Total'];
 const HOT = 0.5; // branches with at least this share of their parent are open initially
 
@@ -100,7 +100,7 @@ export class CallTree {
     const cell = row.firstChild;
     const name = this.nameOf(node), leaf = first[node] === first[node + 1], open = this.open.has(node);
     const depth = this.depths[node];
-    cell.style.paddingLeft = `${6 + INDENT * (Math.min(depth, MOST_INDENT) - 1)}px`;
+    cell.style.paddingLeft = `${6 + INDENT * (Math.min(depth, MAX_INDENT) - 1)}px`;
     cell.firstChild.textContent = leaf ? '' : open ? '▾' : '▸';
     Object.assign(row, { ariaLevel: depth, ariaExpanded: leaf ? null : open });
     row.classList.toggle('matched', Boolean(this.matches?.(name)));

@@ -1,7 +1,7 @@
 // A list of suggestions below a query field.
 import { element } from './page.js';
 
-const MOST = 50;
+const MAX_SUGGESTIONS = 50;
 
 export class Completion {
   /**
@@ -28,7 +28,7 @@ export class Completion {
     if (this.pendingContext !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
     const found = all.filter((text) => place(text) >= 0 && text !== at.typed);
-    this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MOST), at); // prefix matches first
+    this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MAX_SUGGESTIONS), at); // prefix matches first
   }
 
   cached(key, read) {

@@ -7,8 +7,8 @@ import { isRelative, resolve, selectedRange } from './time_range.js';
 export const FIRST_NODES = 65536;
 const ALL_NODES = 1048576;
 const SPARK_POINTS = 40;
-const MOST_GROUPS = 50;
-const MOST_FUNCTIONS = 10_000;
+const MAX_GROUPS = 50;
+const MAX_FUNCTIONS = 10_000;
 const HOUR_MS = 3_600_000;
 const REFRESHES = ['10', '30', '60', '300']; // the intervals that the page offers, in seconds
 
@@ -72,7 +72,7 @@ export function graphParameters(values, nowMs) {
 export const traceOf = (text) => /^(?:00-)?((?:[0-9a-f]{16}){1,2})(?:-[0-9a-f]{16}-[0-9a-f]{2})?$/i.exec(text)?.[1].toLowerCase() ?? '';
 
 /** Parameters of the function table, for the same profiles as the graph. */
-export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_FUNCTIONS });
+export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MAX_FUNCTIONS });
 
 /**
  * Parameters for the source locations of functions. Only the last hour: locations rarely change, and long ranges are
@@ -90,7 +90,7 @@ export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs
 export function chartRequest(values, nowMs) {
   const common = { ...rangeOf(values, nowMs), ...selectionOf(values) };
   if (countedBy(values)) return ['/api/v1/heatmap', { ...common, counted: countedBy(values) }];
-  return ['/api/v1/timeline', { ...common, group_by: values.group, limit: values.group ? MOST_GROUPS : '' }];
+  return ['/api/v1/timeline', { ...common, group_by: values.group, limit: values.group ? MAX_GROUPS : '' }];
 }
 
 /** Parameters of the sparklines in the service list. */

@@ -15,7 +15,7 @@ import { valuesOf, valuesText } from './frame_values.js';
 import { element } from './page.js';
 
 const ANIMATION_MS = 160;
-const LEAST_HEIGHT = 120;
+const MIN_HEIGHT = 120;
 const NARROWEST_VIEW = 1e-9; // fraction of the total; below it, positions lose precision
 const FONT = '12px ui-monospace, "DejaVu Sans Mono", monospace';
 
@@ -140,7 +140,7 @@ export class FlameGraph {
     this.hovered = -1;
     if (this.text) this.search(this.text);
     this.recolour();
-    this.host.style.height = `${Math.max(LEAST_HEIGHT, this.graph.depth * ROW + 4)}px`;
+    this.host.style.height = `${Math.max(MIN_HEIGHT, this.graph.depth * ROW + 4)}px`;
     this.resize();
   }
 

@@ -2,7 +2,7 @@
 // flame_input.js.
 
 const REST_MS = 500; // duration of the long press that opens the menu
-const MOST_SHAKE = 8; // pixels that a finger may move during a long press
+const MAX_SHAKE = 8; // pixels that a finger may move during a long press
 
 const spread = ([a, b]) => Math.max(1, Math.hypot(a.x - b.x, a.y - b.y));
 
@@ -28,7 +28,7 @@ export function ontouch(flame, hand) {
 
   on('pointermove', (event) => {
     if (!fingers.has(event.pointerId)) return;
-    if (resting && spread([placeOf(event), resting.place]) > MOST_SHAKE) move();
+    if (resting && spread([placeOf(event), resting.place]) > MAX_SHAKE) move();
     const before = [...fingers.values()];
     fingers.set(event.pointerId, placeOf(event));
     if (fingers.size !== 2) return;

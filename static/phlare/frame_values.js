@@ -3,7 +3,7 @@ import { changeOf, changeTexts, sideText } from './change.js';
 import { percent, quantity } from './format.js';
 import { shortened, visible } from './frame_name.js';
 
-const MOST_CHARS = 24; // maximum length of a name in front of a value
+const MAX_CHARS = 24; // maximum length of a name in front of a value
 
 /** One labelled value; `sides` are the values of A and B where two profiles are compared. @typedef {{label: string, value: number, sides: ?[number, number]}} Value */
 
@@ -19,7 +19,7 @@ export function valuesOf(graph, node, functionOf) {
   const own = columnsOf(graph, node);
   const { total, self, left, right, leftSelf, rightSelf } = (inverted && node && functionOf(names[name[node]])) || own;
   const values = [{ label: 'Total', value: total, sides: [left, right] }, { label: 'Self', value: self, sides: [leftSelf, rightSelf] }];
-  if (inverted && parent[node] > 0) values.push({ label: `In ${shortened(visible(names[name[firstOf(graph, node)]]), MOST_CHARS)}`, value: own.total, sides: [own.left, own.right] });
+  if (inverted && parent[node] > 0) values.push({ label: `In ${shortened(visible(names[name[firstOf(graph, node)]]), MAX_CHARS)}`, value: own.total, sides: [own.left, own.right] });
   return graph.sides ? values : values.map((one) => ({ ...one, sides: null }));
 }
 

@@ -4,8 +4,8 @@ import { visible } from './frame_name.js';
 import { cell, element } from './page.js';
 import { dateTime } from './time_range.js';
 
-const MOST_RELEASES = 10;
-const MOST_SERVICES = 100;
+const MAX_RELEASES = 10;
+const MAX_SERVICES = 100;
 
 const row = (...cells) => element('tr', {}, ...cells);
 const named = (scope, ...content) => element('th', { scope }, ...content);
@@ -29,7 +29,7 @@ export function sharesByRelease({ series }) {
 
 /** The table of shares by release, newest first, or null if there are none. */
 export function releaseTable(response) {
-  const releases = sharesByRelease(response).slice(-MOST_RELEASES).reverse();
+  const releases = sharesByRelease(response).slice(-MAX_RELEASES).reverse();
   return releases.length ? table('Releases that changed this function\'s share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
     row(element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)), cell(percent(share)), cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`))))))
     : null;
@@ -56,6 +56,6 @@ export function servicesOf(compacted, recent) {
 /** The result of servicesOf as a table. `link` returns the URL of a row. */
 export function serviceTable(services, link, isComplete) {
   const caption = services.length ? 'Services that ran this function in the last year' : 'No service ran this function in the last year';
-  return table(`${caption}${isComplete ? '' : ' (partial result)'}`, ['Service', 'Since', 'Until'], services.slice(0, MOST_SERVICES).map((one) => (
+  return table(`${caption}${isComplete ? '' : ' (partial result)'}`, ['Service', 'Since', 'Until'], services.slice(0, MAX_SERVICES).map((one) => (
     row(named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))), cell(dateTime(one.from)), cell(dateTime(one.until))))));
 }

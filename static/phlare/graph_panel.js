@@ -13,7 +13,7 @@ import { $, element } from './page.js';
 
 const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], tree: ['call-tree'], across: ['across'] };
 const KEYS = Object.keys(VIEWS);
-const MOST_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
+const MAX_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
 
 export class GraphPanel {
   /**
@@ -138,7 +138,7 @@ export class GraphPanel {
   stateOf({ name, path }) {
     if (!path) return { fn: writtenName(name) };
     const steps = written(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
-    return encodeURIComponent(steps).length > MOST_STEPS_CHARS ? { q: `^${literally(name)}$` } : { steps };
+    return encodeURIComponent(steps).length > MAX_STEPS_CHARS ? { q: `^${literally(name)}$` } : { steps };
   }
 
   views() {

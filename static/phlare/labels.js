@@ -5,7 +5,7 @@ import { opens } from './menu.js';
 import { element, refill } from './page.js';
 import { excluding, formatSelector, including, parseSelector } from './selector.js';
 
-const MOST_ROWS = 200;
+const MAX_ROWS = 200;
 
 /** Values of each label with the number of series that have them, most first. @returns Map of name -> [[value, count], ...] */
 export function countValues(series) {
@@ -59,7 +59,7 @@ export class LabelBar {
     const list = element('ul', { class: 'values' });
     const fill = (text) => {
       const found = values.filter(([value]) => value.toLowerCase().includes(text.toLowerCase()));
-      const rows = found.slice(0, MOST_ROWS).map(([value, count]) => element('li', {},
+      const rows = found.slice(0, MAX_ROWS).map(([value, count]) => element('li', {},
         element('span', { class: 'value' }, value), element('span', { class: 'dim number' }, `${count} series`),
         element('button', { 'aria-label': `Include ${name} ${value}`, onclick: () => choose(including, value) }, '+'),
         element('button', { 'aria-label': `Exclude ${name} ${value}`, onclick: () => choose(excluding, value) }, '−')));

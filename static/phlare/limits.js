@@ -7,7 +7,7 @@ import { Poller, showFigures } from './poller.js';
 const PERIOD_SECONDS = 10;
 const HOUR_MS = 3_600_000;
 const HOURS = 25;
-const LEAST_MS = 60_000; // minimum duration assumed for an hour that has just begun
+const MIN_MS = 60_000; // minimum duration assumed for an hour that has just begun
 const RATE = 'ingestion_rate_bytes_per_second';
 
 function show([limits, hours]) {
@@ -21,7 +21,7 @@ function show([limits, hours]) {
  */
 function withRate({ tenant, limits }, { now_ms: now, counts }) {
   const rates = Object.entries(Object.groupBy(counts, (one) => one.hour_ms))
-    .map(([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(LEAST_MS, Math.min(now - hour, HOUR_MS)));
+    .map(([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(MIN_MS, Math.min(now - hour, HOUR_MS)));
   return { tenant, limits: limits.map((row) => (row.name === RATE && rates.length ? { ...row, used: Math.max(...rates), when: 'per second in the busiest hour of the last 24 h' } : row)) };
 }
 

@@ -6,14 +6,14 @@ import { dateTime } from './time_range.js';
 import { Timeline } from './timeline.js';
 
 const POINTS = 240;
-const LEAST_STEP_S = 15; // the usual scrape interval
-const LEAST_SELECTION_MS = 60_000; // agents send a profile every 10 to 60 seconds
-const MOST_LINES = 50;
-const MOST_NAMED = 3; // maximum number of lines whose values are shown at once
+const MIN_STEP_S = 15; // the usual scrape interval
+const MIN_SELECTION_MS = 60_000; // agents send a profile every 10 to 60 seconds
+const MAX_LINES = 50;
+const MAX_NAMED = 3; // maximum number of lines whose values are shown at once
 
 /** Parameters of a query over a range, {from, until} in milliseconds. */
 export function metricParameters(expression, { from, until }) {
-  const step = Math.max(LEAST_STEP_S, Math.ceil((until - from) / POINTS / 1000));
+  const step = Math.max(MIN_STEP_S, Math.ceil((until - from) / POINTS / 1000));
   return { query: expression, start: Math.ceil(from / 1000 / step) * step, end: until / 1000, step }; // the same points after a refresh
 }
 
@@ -23,7 +23,7 @@ export function linesOf({ data: { result } }) {
     const points = values.map(([time, text]) => [Math.round(time * 1000), Number(text)]).filter(([, value]) => Number.isFinite(value));
     return { labels: metric, timestamps_ms: points.map(([time]) => time), values: points.map(([, value]) => value) };
   });
-  return lines.map((line) => [largest(line), line]).sort(([a], [b]) => b - a).slice(0, MOST_LINES).map(([, line]) => line);
+  return lines.map((line) => [largest(line), line]).sort(([a], [b]) => b - a).slice(0, MAX_LINES).map(([, line]) => line);
 }
 
 const largest = ({ values }) => values.reduce((a, b) => Math.max(a, b), -Infinity);
@@ -47,9 +47,9 @@ export class MetricStrip extends Timeline {
   pointText(index) {
     const time = this.times[index];
     const there = this.series.flatMap(({ labels, timestamps_ms: times, values }) => (times.includes(time) ? [[values[times.indexOf(time)], labels]] : []));
-    const named = there.sort(([a], [b]) => b - a).slice(0, MOST_NAMED);
+    const named = there.sort(([a], [b]) => b - a).slice(0, MAX_NAMED);
     const text = named.map(([value, labels]) => `${quantity(value, this.unit)}${this.series.length > 1 ? ` ${seriesText(labels)}` : ''}`).join(' · ');
-    return `${dateTime(time)}, ${text}${there.length > MOST_NAMED ? ` · ${there.length - MOST_NAMED} more` : ''}`;
+    return `${dateTime(time)}, ${text}${there.length > MAX_NAMED ? ` · ${there.length - MAX_NAMED} more` : ''}`;
   }
 
   /** The nearest point within one step. */
@@ -63,7 +63,7 @@ export class MetricStrip extends Timeline {
   /** A click selects the interval that a point covers, which ends at the point. */
   clicked(x) {
     const until = this.times[this.pointAt(x)] ?? this.time(x);
-    this.choose({ from: Math.max(this.from, until - Math.max(this.step, LEAST_SELECTION_MS)), until });
+    this.choose({ from: Math.max(this.from, until - Math.max(this.step, MIN_SELECTION_MS)), until });
   }
 
   lines() {

@@ -3,8 +3,8 @@ import { counted, percent } from './format.js';
 import { visible } from './frame_name.js';
 import { $, element, failure, getPartial, noticeElement, refill } from './page.js';
 
-const MOST_ROWS = 100;
-const MOST_LISTED = 10_000; // the API's limit
+const MAX_ROWS = 100;
+const MAX_LISTED = 10_000; // the API's limit
 
 /** Names with one share per side, largest first. @param response of /api/v1/top or /api/v1/diff/top */
 export function originRows(response) {
@@ -48,7 +48,7 @@ export class OriginsMenu {
     this.list.replaceChildren();
     this.note.textContent = 'Loading…';
     try {
-      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', code: '', frames: kind, limit: MOST_LISTED }, signal));
+      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', code: '', frames: kind, limit: MAX_LISTED }, signal));
       this.draw();
     } catch (error) {
       if (!signal.aborted) this.note.replaceChildren(noticeElement(failure('Could not load the list', error, () => this.load())));
@@ -59,9 +59,9 @@ export class OriginsMenu {
     if (!this.rows) return;
     const typed = this.filter.value.trim().toLowerCase();
     const found = this.rows.filter(({ name }) => name.toLowerCase().includes(typed));
-    refill(this.list, ...found.slice(0, MOST_ROWS).map((row) => this.row(row)));
+    refill(this.list, ...found.slice(0, MAX_ROWS).map((row) => this.row(row)));
     const all = this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
-    this.note.textContent = `${found.length > MOST_ROWS ? `${MOST_ROWS} of ` : ''}${all}. Shares include callees.`;
+    this.note.textContent = `${found.length > MAX_ROWS ? `${MAX_ROWS} of ` : ''}${all}. Shares include callees.`;
   }
 
   row({ name, shares }) {

@@ -4,7 +4,7 @@ import { $, failure, getJson, showNotices } from './page.js';
 import { serverNow } from './server_clock.js';
 import { UNITS } from './time_range.js';
 
-const LEAST_RATE_S = 60; // minimum window of a rate
+const MIN_RATE_S = 60; // minimum window of a rate
 
 /** Draw all charts from the samples of a tenant, over the range that is chosen. */
 export function showOwnMetrics(tenant) {
@@ -21,7 +21,7 @@ export function showOwnMetrics(tenant) {
     const until = serverNow(), range = { from: until - $('own-range').value * UNITS.h, until };
     const base = metricParameters('', range);
     const responses = charts.map(async ({ chart, unit, expression }) => {
-      const query = expression.replaceAll('$step', `${Math.max(LEAST_RATE_S, base.step)}s`);
+      const query = expression.replaceAll('$step', `${Math.max(MIN_RATE_S, base.step)}s`);
       const response = await getJson('/prometheus/api/v1/query_range', { parameters: { ...base, query }, headers: { 'X-Scope-OrgID': tenant } });
       chart.show({ response, ...range, step: 1000 * base.step, unit });
     });

@@ -7,7 +7,7 @@ import { dateTime } from './time_range.js';
 
 const DAY_MS = 86_400_000;
 const MINUTE_MS = 60_000;
-const MOST_LINKS = 4; // the newest releases get a link
+const MAX_LINKS = 4; // the newest releases get a link
 
 /** Parameters of /api/v1/releases. */
 export const releasesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), ...selectionOf(values) });
@@ -26,6 +26,6 @@ export function showReleases(host, { releases, query, length, address }) {
     !isOne && `${release.service_name}: `,
     element('a', { href: address(release) }, `Compare ${release.value} with ${release.before}`),
     element('span', { class: 'dim', title: dateTime(release.first_seen_ms) }, ` since ${tickText(release.first_seen_ms, length > DAY_MS ? DAY_MS : MINUTE_MS)}`));
-  host.replaceChildren(...releases.slice(-MOST_LINKS).reverse().map(line));
+  host.replaceChildren(...releases.slice(-MAX_LINKS).reverse().map(line));
   host.hidden = !host.childElementCount;
 }

@@ -1,7 +1,7 @@
 // The current time of the server, for time ranges and ages: the clock of the browser may be wrong.
 import { ago } from './format.js';
 
-const LEAST_MS = 10_000; // smaller offsets are ignored, because a slow response looks like an offset
+const MIN_MS = 10_000; // smaller offsets are ignored, because a slow response looks like an offset
 
 /**
  * By how much the server's clock is ahead of the browser's, in milliseconds.
@@ -11,7 +11,7 @@ const LEAST_MS = 10_000; // smaller offsets are ignored, because a slow response
  */
 export function aheadBy(serverMs, receivedMs) {
   const ahead = serverMs - receivedMs;
-  return serverMs > 0 && Math.abs(ahead) >= LEAST_MS ? ahead : 0;
+  return serverMs > 0 && Math.abs(ahead) >= MIN_MS ? ahead : 0;
 }
 
 /** Both sizes are 0 until the page is completely loaded. */

@@ -1,7 +1,7 @@
 // Data of the side-by-side view, without DOM: which label values are compared, and each function's share in them.
 import { formatSelector } from './selector.js';
 
-export const MOST_COLUMNS = 12;
+export const MAX_COLUMNS = 12;
 const FIRST_COLUMNS = 6;
 const PREFERRED = ['version', 'release', 'pod', 'instance'];
 
@@ -22,7 +22,7 @@ export function narrowed(query, name, value) {
 }
 
 /** The values that get a column: the selected ones, or else the largest. */
-export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MOST_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
+export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MAX_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
 
 /**
  * The share of each function in each column, sorted by descending spread. A share is null where it is not known: the

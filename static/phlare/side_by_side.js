@@ -5,11 +5,11 @@ import { counted, percent, quantity } from './format.js';
 import { visible } from './frame_name.js';
 import { Loader } from './loader.js';
 import { element, failure, getPartial, headCell, refill, showNotices } from './page.js';
-import { MOST_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
+import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
 
 const ROWS = 15; // initial rows, and rows added per click
-const MOST_OFFERED = 50; // the largest values
-const MOST_FUNCTIONS = 10_000;
+const MAX_OFFERED = 50; // the largest values
+const MAX_FUNCTIONS = 10_000;
 
 export class SideBySide {
   /**
@@ -55,7 +55,7 @@ export class SideBySide {
     const { from, until, query, profile_type: type } = parameters, selection = { from, until, query, profile_type: type };
     const labels = labelsToCompare((await getPartial('/api/v1/series', selection, signal)).series), label = wanted || labels[0];
     if (!label) return { labels, label: '', offered: [], columns: [] };
-    const { series } = await getPartial('/api/v1/timeline', { ...selection, group_by: label, limit: MOST_OFFERED }, signal);
+    const { series } = await getPartial('/api/v1/timeline', { ...selection, group_by: label, limit: MAX_OFFERED }, signal);
     const offered = series.filter((line) => line.timestamps_ms.at(-1) > from).map((line) => line.labels[label]).filter(Boolean);
     const columns = [];
     // Load sequentially, so that one page does not occupy a dozen server threads.
@@ -65,10 +65,10 @@ export class SideBySide {
 
   async column(value, parameters, signal) {
     const response = await getPartial('/api/v1/flamegraph', { ...parameters, max_nodes: '' }, signal), graph = decode(response);
-    const top = response.hidden_nodes ? await getPartial('/api/v1/top', { ...parameters, max_nodes: '', limit: MOST_FUNCTIONS }, signal) : null;
+    const top = response.hidden_nodes ? await getPartial('/api/v1/top', { ...parameters, max_nodes: '', limit: MAX_FUNCTIONS }, signal) : null;
     return {
       value, graph, query: parameters.query, unit: response.unit, profiles: response.profiles, total: (top ?? response).total,
-      rows: top?.functions ?? functions(graph), isCut: top?.count > MOST_FUNCTIONS, isPartial: [response, top].some((one) => one?.sources.complete === false),
+      rows: top?.functions ?? functions(graph), isCut: top?.count > MAX_FUNCTIONS, isPartial: [response, top].some((one) => one?.sources.complete === false),
     };
   }
 
@@ -77,7 +77,7 @@ export class SideBySide {
     this.label.replaceChildren(...[...new Set([...labels, label])].map((name) => new Option(name, name, false, name === label)));
     const toggle = (value) => this.change({ across: label, columns: values.includes(value) ? values.filter((one) => one !== value) : [...values, value] });
     refill(this.offered, ...inOrder(new Set([...offered, ...values])).map((value) => element('button', {
-      'aria-pressed': values.includes(value), disabled: values.length === (values.includes(value) ? 1 : MOST_COLUMNS), onclick: () => toggle(value),
+      'aria-pressed': values.includes(value), disabled: values.length === (values.includes(value) ? 1 : MAX_COLUMNS), onclick: () => toggle(value),
     }, visible(value))));
     const partial = columns.filter(({ isPartial }) => isPartial).map(({ value }) => visible(value));
     showNotices([

@@ -15,11 +15,11 @@ const PART = /(\d+(?:\.\d+)?)\s*([a-zµμ]+)\s*/g;
 const SPAN = new RegExp(`^(?:${PART.source})+$`);
 const EPOCH = /^(\d+(?:[ _,]\d{3})*)(?:\.(\d+))?$/;
 const EPOCH_DIGITS = [[11, 3], [14, 0], [17, -3], [19, -6]]; // most digits before the point, and the power that makes them milliseconds
-const LEAST_DIGITS = 9; // shorter numbers are before 1973; 30 does not mean a time in 1970
+const MIN_DIGITS = 9; // shorter numbers are before 1973; 30 does not mean a time in 1970
 const ISO = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?:\s*(Z|UTC|GMT)|\s*([+ -])([01]\d|2[0-3]):?([0-5]\d)?)?)?$/i;
 const OTHER_DATE = /^(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})((?:[T ].*)?)$/; // a date in a regional format
 const LAST_MS = 9_223_372_036_854; // of the server's clock
-const MOST_CHARS = 64;
+const MAX_CHARS = 64;
 
 const CLOCK = { hour: '2-digit', minute: '2-digit', second: '2-digit' };
 
@@ -47,7 +47,7 @@ function epochMs(text) {
   if (!Number.isNaN(date)) return date;
   const digits = all.replace(/^0+(?=.)/, '');
   if (digits === '0') return 0;
-  if (digits.length < LEAST_DIGITS) return NaN;
+  if (digits.length < MIN_DIGITS) return NaN;
   const power = EPOCH_DIGITS.find(([most]) => digits.length <= most)?.[1];
   if (power === undefined) return NaN;
   return Number(power > 0 ? digits + fraction.slice(0, power).padEnd(power, '0') : digits.slice(0, digits.length + power));
@@ -66,7 +66,7 @@ function isoMs(text, zoned) {
 /** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */
 export function parseTime(text, nowMs, zoned = (ms) => ms) {
   const clean = trimmed(text);
-  if (clean.length > MOST_CHARS) return NaN;
+  if (clean.length > MAX_CHARS) return NaN;
   if (clean.toLowerCase() === 'now') return nowMs;
   const written = epochMs(clean), fixed = Number.isNaN(written) ? isoMs(clean, zoned) : written;
   if (!Number.isNaN(fixed)) return fixed >= 0 && fixed <= LAST_MS ? fixed : NaN;
@@ -92,7 +92,7 @@ function days(text) {
 /** The error message for an invalid time, with suggestions; `where` is the name of the field. */
 export function noTime(text, where) {
   const clean = trimmed(text), shown = `"${clean.slice(0, 40)}" (${where})`;
-  const meant = clean.length > MOST_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS)))).find((ways) => ways.length) ?? [];
+  const meant = clean.length > MAX_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS)))).find((ways) => ways.length) ?? [];
   if (meant.length > 1) return `${shown} is ambiguous: write ${meant.join(' or ')}.`;
   return `${shown} is not a valid time. Use ${meant[0] ?? `a format such as ${TIME_FORMS}`}.`;
 }

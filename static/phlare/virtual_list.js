@@ -3,7 +3,7 @@
 import { element } from './page.js';
 
 const SPARE = 4; // extra rows outside the viewport, so that slow scrolling shows no gap
-const MOST_PIXELS = 15_000_000; // browsers limit the height of an element
+const MAX_PIXELS = 15_000_000; // browsers limit the height of an element
 let lists = 0;
 
 export class VirtualList {
@@ -33,7 +33,7 @@ export class VirtualList {
 
   /** Show `count` rows, and scroll to the top unless `keep` is set. */
   show(count, keep = false) {
-    this.count = Math.min(count, Math.floor(MOST_PIXELS / this.height));
+    this.count = Math.min(count, Math.floor(MAX_PIXELS / this.height));
     this.body.style.height = `${this.count * this.height}px`;
     if (!keep) { this.scroller.scrollTop = 0; this.active = -1; }
     this.refresh();

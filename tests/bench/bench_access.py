@@ -29,7 +29,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free
 GOAL = "<= 1.10"
 CONNECTIONS = 16
 #: The highest push rate for which a turn prepares requests in advance.
-PUSHES_A_SECOND_AT_MOST = 2000
+MAX_PUSHES_PER_SECOND = 2000
 WARM_SECONDS = 0.2
 
 
@@ -121,7 +121,7 @@ def responds(server: Cluster) -> bool:
 def take_turn(server: Server, others: Sequence[psutil.Process], seconds: float) -> None:
     """Push to one server for a while and note what it cost."""
     made = requests(recorded_profile(), time.time_ns(), server.headers)
-    ready = [next(made) for _ in range(round((seconds + WARM_SECONDS) * PUSHES_A_SECOND_AT_MOST))]
+    ready = [next(made) for _ in range(round((seconds + WARM_SECONDS) * MAX_PUSHES_PER_SECOND))]
     before: list[float] = []
 
     def begin() -> None:

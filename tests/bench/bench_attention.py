@@ -17,7 +17,7 @@ import numpy as np
 
 from ingest.findings.load import HOURS_OF_WEEK
 from ingest.findings.releases import slower
-from ingest.findings.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
+from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
@@ -67,7 +67,7 @@ def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) 
     while age <= LAST_RELEASE_MINUTES:
         length = max(BEFORE, age)
         sides = load.side(before, begins - length, length), load.side(after, begins, age, cost)
-        found = slower(compare(*sides, LEAST_POINTS / 100))
+        found = slower(compare(*sides, MIN_POINTS / 100))
         if found is not None:
             worst = found.findings[0]
             if function in (None, worst.function, *worst.callers[:1]):

@@ -36,7 +36,7 @@ from tests.support.kernels import warm_up_all
 
 #: CPU a pushed profile may cost, in milliseconds: in all web processes together, and in each ingester.
 DISTRIBUTOR_GOAL, INGESTER_GOAL = "<= 0.8", "<= 0.35"
-REQUESTS_A_SECOND_AT_MOST = 2500
+MAX_REQUESTS_PER_SECOND = 2500
 SIZE_PROFILES, REPLAY_PROFILES = 200, 2000
 STEP_NS = 10_000_000_000
 
@@ -102,7 +102,7 @@ def push(
     """Push for the given connections and duration, at rate ``a_second`` or else at full speed. ``roles`` are the
     server's processes.
     """
-    requests = round((seconds + 1.5) * (a_second or REQUESTS_A_SECOND_AT_MOST))
+    requests = round((seconds + 1.5) * (a_second or MAX_REQUESTS_PER_SECOND))
     command = [sys.executable, "-m", "tests.bench.load", f"--port={port}", f"--connections={connections}"]
     command += [f"--seconds={seconds}", f"--requests={requests}", f"--a-second={a_second}", f"--profile={profile}"]
     with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as load:

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MOST_COLUMNS, columnsOf, labelsToCompare, narrowed, sharesAcross } from '../phlare/shares_across.js';
+import { MAX_COLUMNS, columnsOf, labelsToCompare, narrowed, sharesAcross } from '../phlare/shares_across.js';
 
 const column = (total, totals, isCut = false) => ({ total, isCut, rows: Object.entries(totals).map(([name, value]) => ({ name, total: value, self: name === 'main' ? 0 : value })) });
 const table = (columns, measure = 'total') => sharesAcross(columns, measure).map(({ name, shares, spread }) => [name, shares, spread]);
@@ -18,7 +18,7 @@ test('the share in an empty or truncated column is unknown, not zero', () => {
 test('the largest values are compared unless some were chosen, in version order', () => {
   assert.deepEqual(columnsOf([], ['1.10.0', '1.9.0', '2', '3', '4', '5', '0']), ['1.9.0', '1.10.0', '2', '3', '4', '5']);
   assert.deepEqual(columnsOf(['b', 'a', 'b'], ['c']), ['a', 'b']);
-  assert.equal(columnsOf(Array.from({ length: 40 }, (_, at) => `${at}`), []).length, MOST_COLUMNS);
+  assert.equal(columnsOf(Array.from({ length: 40 }, (_, at) => `${at}`), []).length, MAX_COLUMNS);
 });
 
 test('a column keeps every condition of the query', () => {

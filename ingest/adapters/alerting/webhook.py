@@ -20,7 +20,7 @@ from ingest.text.urls import ServerUrl
 _CONNECT_SECONDS: Final = 5.0
 _READ_SECONDS: Final = 10.0
 #: How much of a response body is read. Enough for an error message.
-_MOST_READ_BYTES: Final = 1000
+_MAX_READ_BYTES: Final = 1000
 _TTL_SECONDS: Final = 30 * 86_400
 
 _CREDENTIALS: Final = (
@@ -93,7 +93,7 @@ def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]
 def _beginning(response: urllib3.BaseHTTPResponse) -> str:
     """Return the start of the response body. The rest is not read, because the body could be endless."""
     try:
-        read = response.read1(_MOST_READ_BYTES)
+        read = response.read1(_MAX_READ_BYTES)
     except urllib3.exceptions.HTTPError:  # the status code is enough
         return ""
     return " ".join(read.decode("utf-8", "replace").split())

@@ -35,7 +35,7 @@ _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
 #: is down.
 _MAX_WAITING_READS: Final = 20
 #: Maximum length of a detail, in characters.
-_MOST_DETAIL: Final = 500
+_MAX_DETAIL: Final = 500
 
 
 def check_redis(client: redis.Redis) -> str:
@@ -79,7 +79,7 @@ def check_damaged_blocks(client: redis.Redis) -> str:
     if damaged:
         cause = damaged_blocks_cause(damaged)
         reasons = "; ".join(block.reason for block in damaged)
-        raise LookupError(f"{cause.text} {cause.advice} {reasons}"[:_MOST_DETAIL])
+        raise LookupError(f"{cause.text} {cause.advice} {reasons}"[:_MAX_DETAIL])
     return "no block is known to be damaged"
 
 
@@ -93,7 +93,7 @@ def check_compaction() -> str:
     finally:
         connection.close()  # the connection belongs to this thread
     quarantined = [str(job) for job in jobs if job.state is JobState.ASIDE]
-    return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} pending", *quarantined])[:_MOST_DETAIL]
+    return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} pending", *quarantined])[:_MAX_DETAIL]
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:

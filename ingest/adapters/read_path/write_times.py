@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 NOTES_WRITES = ("write_times", 1)
 _ROUNDED_MS = 5000
 #: Maximum number of timestamps per tenant, which is enough for twenty minutes.
-_MOST_TIMES = 256
+_MAX_TIMES = 256
 #: After a Redis error, writes skip Redis for this long.
 _PAUSE_SECONDS = 1.0
 
@@ -86,7 +86,7 @@ class WriteTimes:
                 return
             times = [max(0, one) // _ROUNDED_MS * _ROUNDED_MS for one in owed.values()]
             try:
-                self._line.ask(("EVAL", _NOTE, len(owed), *map(write_times_key, owed), _MOST_TIMES, *times))
+                self._line.ask(("EVAL", _NOTE, len(owed), *map(write_times_key, owed), _MAX_TIMES, *times))
             except redis.RedisError as error:  # the health check already reports Redis outages
                 log.debug("write_times_not_noted", error=str(error))
                 self._failed_seconds = self._clock_seconds()

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec import Meta
 
-from ingest.api.mcp.text import CUT, DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, shown
+from ingest.api.mcp.text import CUT, DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, shown
 from ingest.api.sources import check_complete
 from ingest.profiles.calls import COUNT_NAMES, MAIN_COUNTS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
@@ -43,7 +43,7 @@ class ToolArguments(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
         int,
         Meta(
             description=(
-                f"Maximum size of the response in bytes, from {LEAST_BYTES} to {MOST_BYTES}. Raise it if lines were "
+                f"Maximum size of the response in bytes, from {MIN_BYTES} to {MAX_BYTES}. Raise it if lines were "
                 "left out."
             )
         ),

@@ -28,7 +28,7 @@ from ingest.text.units import counted
 from ingest.wiring import processes
 
 #: Maximum number of source lines per function. A response has room for fewer lines than this.
-_MOST_LINES = 1000
+_MAX_LINES = 1000
 
 
 class TopFunctions(ProfileArguments):
@@ -83,7 +83,7 @@ def function_lines(caller: Caller, args: FunctionArguments) -> TextBuilder:
     merged = processes.get_querier().merge_by_location(selection)
     profile = complete(merged)
     function = function_named(set(function_names(profile.symbols)), args.function)
-    found = lines_of_function(profile, function, _MOST_LINES)
+    found = lines_of_function(profile, function, _MAX_LINES)
     if not any(row.line for row in found.lines):
         raise ToolError(f"The profiler of this service recorded no line numbers for {shown(function)}.")
     total, rows = found.total_value, sorted(found.lines, key=lambda row: (-row.total_value, row.file, row.line))

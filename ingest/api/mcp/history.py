@@ -41,7 +41,7 @@ _POINTS: Final = 60
 #: available types cannot be listed.
 _CPU: Final = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: Smallest change that is pointed out, in percentage points.
-_LEAST_CHANGE: Final = 1.0
+_MIN_CHANGE: Final = 1.0
 
 
 class FunctionHistory(FunctionArguments):
@@ -161,7 +161,7 @@ def _largest_change(points: Sequence[Point]) -> str:
     shares = [100 * one.total / one.whole if one.whole else 0.0 for one in points]
     changes = [after - before for before, after in pairwise(shares)]
     at = max(range(len(changes)), key=lambda number: abs(changes[number]), default=None)
-    if at is None or abs(changes[at]) < _LEAST_CHANGE:
+    if at is None or abs(changes[at]) < _MIN_CHANGE:
         return f"Its share including callees stays between {min(shares):.1f}% and {max(shares):.1f}%."
     when = format_time(points[at + 1].start_ms)
     return f"Largest change including callees: {shares[at]:.1f}% to {shares[at + 1]:.1f}% at {when}."

@@ -23,7 +23,7 @@ from ingest.wiring import processes
 #: Maximum number of values listed per label.
 _VALUES: Final = 6
 #: Number of steps used to find a service's latest data, and the minimum step.
-_STEPS, _LEAST_STEP_MS = 60, 60_000
+_STEPS, _MIN_STEP_MS = 60, 60_000
 #: A service counts as active if its latest profile is at most this old.
 _CURRENT_MS: Final = 5 * 60_000
 
@@ -76,7 +76,7 @@ def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
         return {}
     only_ended = make_matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, ended)))
     matchers = () if isinstance(only_ended, Rejection) else (only_ended,)  # too many services for one regex
-    step_ms = max(_LEAST_STEP_MS, (everything.end_ms - everything.start_ms) // _STEPS)
+    step_ms = max(_MIN_STEP_MS, (everything.end_ms - everything.start_ms) // _STEPS)
     selection = replace(everything, matchers=matchers)
     lines = complete(querier.select_series(selection, step_ms, (LABEL_SERVICE_NAME,), None, False))
     last = {dict(one.labels).get(LABEL_SERVICE_NAME, ""): one.timestamps_ms[-1] for one in lines}

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 #: Default, minimum and maximum size of a result. A model token is about four bytes.
-DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES = 4000, 1000, 32_000
+DEFAULT_BYTES, MIN_BYTES, MAX_BYTES = 4000, 1000, 32_000
 #: Longer names are shortened in the middle with ``CUT``. Tools accept the shortened form as an argument.
 _NAME_CHARS = 200
 CUT = "…"
@@ -38,9 +38,7 @@ class TextBuilder:
             return whole
         budget_bytes = max_bytes - len(end.encode()) - _NOTE_BYTES
         count = _fitting(self.lines, budget_bytes)
-        more = (
-            f"max_bytes={min(MOST_BYTES, 2 * max_bytes)} shows more" if max_bytes < MOST_BYTES else "narrow the query"
-        )
+        more = f"max_bytes={min(MAX_BYTES, 2 * max_bytes)} shows more" if max_bytes < MAX_BYTES else "narrow the query"
         return "\n".join(self.lines[:count]) + f"\n({len(self.lines) - count} lines left out; {more}.)" + end
 
 

@@ -17,7 +17,7 @@ from ingest.api.mcp.functions import TopFunctions, function_lines, function_neig
 from ingest.api.mcp.history import FunctionHistory, function_history
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
 from ingest.api.mcp.services import ListServices, list_services
-from ingest.api.mcp.text import DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, TextBuilder
+from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.units import no_count, parse_count
 
@@ -139,7 +139,7 @@ class Tools:
             return None
         try:
             args = read_arguments(tool.question, arguments)
-            max_bytes = min(max(args.max_bytes, LEAST_BYTES), MOST_BYTES)
+            max_bytes = min(max(args.max_bytes, MIN_BYTES), MAX_BYTES)
             return _result(tool.answer(self._caller, args).text(max_bytes))
         except (ToolError, QueryRejectedError) as error:
             return _failure(str(error))

@@ -18,7 +18,7 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Labels
 
 #: Default list length for Prometheus' TSDB status; default and maximum for Mimir's endpoints.
-_TOP_OF_STATUS, _TOP, _MOST = 10, 20, 500
+_TOP_OF_STATUS, _TOP, _MAX_LIMIT = 10, 20, 500
 #: A series is active for this long after its last sample, as in Mimir.
 _ACTIVE_MS: Final = 20 * 60_000
 
@@ -33,8 +33,8 @@ class _CountView(PrometheusView):
     def top(self, request: Request) -> int:
         """Return the validated ``limit`` parameter."""
         wanted = self.limit(request, default=_TOP)
-        if not 0 < wanted <= _MOST:
-            raise BadParameterError(f"invalid parameter 'limit': must be from 1 to {_MOST}")
+        if not 0 < wanted <= _MAX_LIMIT:
+            raise BadParameterError(f"invalid parameter 'limit': must be from 1 to {_MAX_LIMIT}")
         return wanted
 
 

@@ -20,7 +20,7 @@ from ingest.querier.costs import Cost, CostQuery, cost_report, monthly
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 
-MOST_ROWS: Final = 1000
+MAX_ROWS: Final = 1000
 #: The API's name for the unnamed library. An empty string would mean that no library is selected.
 UNKNOWN_LIBRARY: Final = "unknown"
 
@@ -53,7 +53,7 @@ class CostsQuery(shapes.RangeQuery):
     )
     order = serializers.ChoiceField(["self", "total"], default="self", help_text="The value to sort by, descending.")
     limit = serializers.IntegerField(
-        default=100, min_value=1, max_value=MOST_ROWS, help_text="Maximum number of rows in each list."
+        default=100, min_value=1, max_value=MAX_ROWS, help_text="Maximum number of rows in each list."
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:

@@ -36,7 +36,7 @@ from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
 from ingest.wiring.reports import get_explanation, get_report, get_style
 
 FORMATS: Final = ("html", "markdown")
-_MOST_DAYS: Final = 92
+_MAX_DAYS: Final = 92
 _FILES: Final = {(200, "text/html"): OpenApiTypes.STR, (200, "text/markdown"): OpenApiTypes.STR}
 _ERRORS: Final = {400: ErrorResponse, 503: ErrorResponse}
 
@@ -64,9 +64,9 @@ class ReportQuery(RangeQuery):
         length_ms = until_ms - attrs.get("from", until_ms - MS_PER_WEEK)
         # `now-7d` and `now` are parsed at slightly different times. Round, so that the range is exactly a week.
         length_ms = round(length_ms, -3)
-        if not 0 < length_ms <= min(_MOST_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
+        if not 0 < length_ms <= min(_MAX_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
             message = (
-                f"A report must cover at most {_MOST_DAYS} days. Its start must be after 1970, in the past, "
+                f"A report must cover at most {_MAX_DAYS} days. Its start must be after 1970, in the past, "
                 "and before its end."
             )
             raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)

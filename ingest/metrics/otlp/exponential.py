@@ -15,7 +15,7 @@ from ingest.profiles.stacks.columns import I64
 
 _COUNT, _SUM, _SCALE, _ZERO, _POSITIVE, _NEGATIVE, _THRESHOLD = 4, 5, 6, 7, 8, 9, 14
 #: The zero threshold that Prometheus' OTLP receiver uses. It is the default for data points without a threshold.
-_LEAST_THRESHOLD: Final = 1e-128
+_MIN_THRESHOLD: Final = 1e-128
 _LOW_32: Final = 0xFFFF_FFFF
 
 
@@ -28,7 +28,7 @@ def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags
     heads = np.zeros((count, HEAD_NUMBERS))
     # Clamp the scale, so that a very coarse scale is not mistaken for the custom bucket schema.
     heads[:, SCHEMA] = np.maximum(signed(fields.of(_SCALE, VARINT).numbers(count)), COARSEST - 1)
-    heads[:, THRESHOLD] = np.where(threshold, threshold.view(np.float64), _LEAST_THRESHOLD)
+    heads[:, THRESHOLD] = np.where(threshold, threshold.view(np.float64), _MIN_THRESHOLD)
     heads[:, ZERO], heads[:, COUNT], heads[:, SUM] = zero, observed, np.where(is_stale, STALE, total).view(np.float64)
     (negative, is_bad), (positive, is_also_bad) = (_side(fields.of(one), count) for one in (_NEGATIVE, _POSITIVE))
     no_bounds = np.zeros(0, np.int64), np.zeros(0)

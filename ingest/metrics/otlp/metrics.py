@@ -22,7 +22,7 @@ from ingest.metrics.otlp.collisions import CounterReading
 from ingest.metrics.otlp.exponential import read_exponential
 from ingest.metrics.otlp.metric_names import label_name, metric_name
 from ingest.metrics.sent_histograms import checked
-from ingest.metrics.sent_samples import MOST_EXEMPLARS, STALE, Exemplar, Metadata, SentHistograms, SentSamples
+from ingest.metrics.sent_samples import MAX_EXEMPLARS, STALE, Exemplar, Metadata, SentHistograms, SentSamples
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.formats.message_fields import (
     Fields,
@@ -49,7 +49,7 @@ _RESOURCE: Final = 0
 _DELTA, _CUMULATIVE = 1, 2
 #: Resource attributes that become ``job`` and ``instance``. All other attributes become labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
-_MOST_NESTED: Final = 16
+_MAX_NESTED: Final = 16
 #: Memory limit for all series keys of a request. A key typically takes 200 bytes, but a small request can expand to a
 #: million bucket series with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
@@ -333,7 +333,7 @@ class _Conversion:
         ``series_of`` takes a data point and an exemplar's value, and returns the index of the series that gets the
         exemplar.
         """
-        some = found.some(MOST_EXEMPLARS)
+        some = found.some(MAX_EXEMPLARS)
         for row, data in zip(some.message.tolist(), some.texts(), strict=True):
             fields = walk(data, 0, len(data))
             parts = {(field, kind): data[start:end] for field, kind, start, end in fields if kind != VARINT}
@@ -445,7 +445,7 @@ def _pair(data: bytes, start: int, end: int, depth: int) -> tuple[str, Any]:
 
 def _value(data: bytes, start: int, end: int, depth: int) -> Any:
     """Decode an ``AnyValue``. Raises MalformedMessageError."""
-    if depth > _MOST_NESTED:
+    if depth > _MAX_NESTED:
         raise MalformedMessageError
     value: Any = None
     for field, kind, first, last in walk(data, start, end):

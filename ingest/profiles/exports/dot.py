@@ -23,7 +23,7 @@ from ingest.text.units import quantity, share
 DEFAULT_MAX_FUNCTIONS = 100
 
 #: As in pprof, arrows below this fraction of the total are omitted.
-_LEAST_ARROW = 0.001
+_MIN_ARROW = 0.001
 _MAX_NAME_CHARS = 200
 
 
@@ -100,7 +100,7 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
         *(
             _arrow(graph, call, unit)
             for call in graph.calls
-            if call[2] >= _LEAST_ARROW * graph.total
+            if call[2] >= _MIN_ARROW * graph.total
         ),
         "}",
     ]  # fmt: skip

@@ -19,7 +19,7 @@ _HEADER = 52
 _ROW = 18
 _CHARACTER = 6.7  #: width of a character of the font, in pixels
 #: Frames narrower than this many pixels would be invisible, and are omitted.
-_LEAST_WIDTH = 0.3
+_MIN_WIDTH = 0.3
 
 #: Characters that XML 1.0 does not allow, even escaped.
 _FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -34,7 +34,7 @@ def flame_svg(graph: FlameGraph, caption: Caption) -> str:
     boxes = "".join(
         _box(frame, inner / whole, whole, unit)
         for frame in frames(graph)
-        if whole and frame.total * inner / whole >= _LEAST_WIDTH
+        if whole and frame.total * inner / whole >= _MIN_WIDTH
     )
     subtitle = f"{_time(caption.start_ms)} to {_time(caption.end_ms)}, {quantity(whole, unit)}" if whole else "no data"
     return (

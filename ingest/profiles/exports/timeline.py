@@ -7,7 +7,7 @@ from typing import Any
 
 #: The target number of points before the step is rounded, and the minimum step.
 _POINTS = 1500
-_LEAST_STEP_SECONDS = 15
+_MIN_STEP_SECONDS = 15
 
 #: (maximum distance between points, step), in seconds. These are the intervals of Grafana that Pyroscope uses
 #: (pkg/querier/timeline/calculator.go).
@@ -37,8 +37,8 @@ _LARGEST_STEP_SECONDS = 31_536_000
 def step_seconds(start_ms: int, end_ms: int) -> int:
     """Return the step of a timeline over a range, in seconds; never below 15."""
     distance = (end_ms - start_ms) / _POINTS / 1000
-    if distance < _LEAST_STEP_SECONDS:
-        return _LEAST_STEP_SECONDS
+    if distance < _MIN_STEP_SECONDS:
+        return _MIN_STEP_SECONDS
     return next((step for longest, step in _LADDER if distance <= longest), _LARGEST_STEP_SECONDS)
 
 

@@ -51,7 +51,7 @@ _BEFORE_RULES = Limits(max_label_names_per_series=256, max_label_name_length=409
 
 #: The name suffix of info metrics, whose value is always 1, and their maximum number of labels. Both are as in Mimir.
 _INFO_SERIES = "_info"
-_MOST_LABELS_OF_INFO = 80
+_MAX_LABELS_OF_INFO = 80
 #: Label value limit of info metrics. A value may be a Java command line including the class path.
 _LONGEST_VALUE_OF_INFO = 64 << 10
 
@@ -140,7 +140,7 @@ def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
     if name.endswith(_INFO_SERIES):
         limits = replace(
             limits,
-            max_label_names_per_series=max(limits.max_label_names_per_series, _MOST_LABELS_OF_INFO),
+            max_label_names_per_series=max(limits.max_label_names_per_series, _MAX_LABELS_OF_INFO),
             max_label_value_length=max(limits.max_label_value_length, _LONGEST_VALUE_OF_INFO),
         )
     if not name:

@@ -12,8 +12,8 @@ from ingest.profiles.stacks.columns import I64, U8
 from ingest.profiles.stacks.intern_table import MAX_ROWS, InternTable
 from ingest.profiles.stacks.symbol_kernels import STRING_BYTES, STRINGS, intern_strings
 
-_LEAST_ROWS: Final = 8
-_LEAST_BYTES: Final = 1024
+_MIN_ROWS: Final = 8
+_MIN_BYTES: Final = 1024
 
 
 class ByteStrings(Sequence[bytes]):
@@ -69,7 +69,7 @@ class Numbering:
         :class:`SymbolStore`.
         """
         self._seed = np.uint64(hash_seed)
-        self._table = InternTable([], [np.uint8], _LEAST_ROWS, _LEAST_BYTES, MAX_ROWS)
+        self._table = InternTable([], [np.uint8], _MIN_ROWS, _MIN_BYTES, MAX_ROWS)
         self._counts = np.zeros(STRING_BYTES + 1, np.int64)
 
     def __len__(self) -> int:

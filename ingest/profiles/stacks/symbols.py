@@ -31,7 +31,7 @@ from ingest.profiles.stacks.symbol_kernels import (
     add_values,
 )
 
-_LEAST_ROWS = 8
+_MIN_ROWS = 8
 #: For each table, the indices into the store's counts of its rows and of its payload (if it has one).
 _COUNTED = ((STRINGS, STRING_BYTES), (FUNCTIONS, 0), (MAPPINGS, 0), (LOCATIONS, LINES), (NODES, 0))
 #: Initial ``done`` argument of :func:`merge_symbols`.
@@ -73,8 +73,8 @@ class SymbolStore:
         u8, u32, i64, u64 = np.uint8, np.uint32, np.int64, np.uint64
 
         def table(rows: list[DTypeLike], payload: list[DTypeLike], expected: int, payload_capacity: int) -> InternTable:
-            capacity = min(max(expected, _LEAST_ROWS), max_rows)
-            return InternTable(rows, payload, capacity, max(payload_capacity, _LEAST_ROWS), max_rows)
+            capacity = min(max(expected, _MIN_ROWS), max_rows)
+            return InternTable(rows, payload, capacity, max(payload_capacity, _MIN_ROWS), max_rows)
 
         self._strings = table([], [u8], like.string_count, len(like.string_bytes))
         self._functions = table([u32, u32, u32, i64], [], len(like.function_name), 0)

@@ -14,7 +14,7 @@ from ingest.text.chat_text import Escape
 from ingest.time_units import NS_PER_MS, NS_PER_SECOND
 
 #: Maximum number of handlers that one sentence names.
-_MOST_NAMED: Final = 5
+_MAX_NAMED: Final = 5
 _TIME_LEADS: Final = {Measure.DURATION: "It waits in", Measure.CPU: "The CPU time grew most in"}
 
 
@@ -109,8 +109,8 @@ def _code(site: CallSite, escape: Escape) -> str:
 
 
 def _listed(handlers: Sequence[Handler], escape: Escape) -> str:
-    more = f" and {len(handlers) - _MOST_NAMED} more" if handlers[_MOST_NAMED:] else ""
-    return ", ".join(escape(one.title) if one.name else "all calls" for one in handlers[:_MOST_NAMED]) + more
+    more = f" and {len(handlers) - _MAX_NAMED} more" if handlers[_MAX_NAMED:] else ""
+    return ", ".join(escape(one.title) if one.name else "all calls" for one in handlers[:_MAX_NAMED]) + more
 
 
 def _times(now_ns: float, was_ns: float) -> tuple[str, str]:

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from ingest.profiles.durations import DurationHistogram
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.permutation_test import F64, Ratios, merged_rows
-from ingest.releases.analysis.significance import LEAST_STEPS, Observed
+from ingest.releases.analysis.significance import MIN_STEPS, Observed
 
 Mask = NDArray[np.bool_]
 
@@ -67,7 +67,7 @@ class CallSide(NamedTuple):
     @property
     def has_steps(self) -> Mask:
         """Whether each handler has calls in enough steps for a permutation test."""
-        found: Mask = (self.steps.calls > 0).sum(axis=0) >= LEAST_STEPS
+        found: Mask = (self.steps.calls > 0).sum(axis=0) >= MIN_STEPS
         return found
 
     @property
@@ -113,6 +113,6 @@ class CallSide(NamedTuple):
         is_first = np.cumsum(calls, axis=0) == calls
         usual_ns = Ratios(cpu_ns * ~is_first, calls * ~is_first).overall * (calls * is_first).sum(axis=0)
         is_dearer = (cpu_ns * is_first).sum(axis=0) > np.maximum(_WARM_UP_FACTOR * usual_ns, usual_ns + _WARM_UP_NS)
-        is_dropped = is_first & is_dearer & ((calls > 0).sum(axis=0) > LEAST_STEPS)
+        is_dropped = is_first & is_dearer & ((calls > 0).sum(axis=0) > MIN_STEPS)
         steps = CallTotals(*(one * ~is_dropped for one in self.steps))
         return self._replace(steps=steps, whole_queries=self.mean(Measure.QUERIES))

@@ -22,7 +22,7 @@ from ingest.releases.analysis.equal_load import EqualLoad, equal_load, plain_sha
 from ingest.releases.analysis.function_signs import FunctionSigns, FunctionTotals, function_signs
 from ingest.releases.analysis.memory import MemoryChange
 from ingest.releases.analysis.shared_tree import ABSENT, SharedTree, shared_tree
-from ingest.releases.analysis.significance import LEAST_STEPS
+from ingest.releases.analysis.significance import MIN_STEPS
 
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3
@@ -203,10 +203,10 @@ def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
         if not np.isclose(one.steps[:, -1].sum(), side.whole):
             return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
     left, right = (len(one.steps) for one in totals)
-    if min(left, right) < LEAST_STEPS:
+    if min(left, right) < MIN_STEPS:
         return (
             f"The two sides have profiles in {left} and {right} time intervals; a significance test needs "
-            f"{LEAST_STEPS} on each side."
+            f"{MIN_STEPS} on each side."
         )
     return ""
 

@@ -24,11 +24,11 @@ from ingest.releases.analysis.comparison import (
     FunctionCost,
     verdict_of,
 )
-from ingest.releases.analysis.cpu_time import LEAST_COMMON_CHANGE
+from ingest.releases.analysis.cpu_time import MIN_COMMON_CHANGE
 from ingest.releases.analysis.permutation_test import F64
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
-_MOST_CHECKED: Final = 3
+_MAX_CHECKED: Final = 3
 #: This fraction of a function's change must remain within the handlers.
 _REMAINS: Final = 0.5
 #: A function runs everywhere if it was sampled in at least three handlers, which have this fraction of the calls.
@@ -74,8 +74,8 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
     cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
     causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
     if cpu is not None and calls.changes is not None:
-        checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MOST_CHECKED]]
-        causes = [*filter(None, checked), *(causes[_MOST_CHECKED:] if all(checked) else ())]
+        checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
+        causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
     code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
     others = [
         replace(one, is_cause=False, within=None, load_points=one.load_points if code_signs else one.points)
@@ -118,7 +118,7 @@ def _by_handler(
     calls = cpu.calls[1]
     before, after = np.average((parts * cpu.mean_ns)[:, is_run], axis=1, weights=calls[is_run]).tolist()
     # Functions of unchanged code also speed up and slow down unevenly. A small change must show in its handlers.
-    is_small = max(before, after) < (1 + LEAST_COMMON_CHANGE) * min(before, after) and sign not in cpu_signs
+    is_small = max(before, after) < (1 + MIN_COMMON_CHANGE) * min(before, after) and sign not in cpu_signs
     handlers_added_ns = np.average((cpu.mean_ns[1] - cpu.mean_ns[0])[is_run], weights=calls[is_run])
     if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
         return None

@@ -18,23 +18,23 @@ from ingest.profiles.call_rows import ROUGH_NS
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals, Mask
-from ingest.releases.analysis.durations import LEAST_CHANGE as LEAST_DURATION_CHANGE
+from ingest.releases.analysis.durations import MIN_CHANGE as MIN_DURATION_CHANGE
 from ingest.releases.analysis.durations import quantile_signs
 from ingest.releases.analysis.permutation_test import F64, Ratios
 from ingest.releases.analysis.significance import CALL_INTERVALS, Observed, lasts, significant_signs
 
 #: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
 #: show in the handler's plain cost.
-LEAST_CHANGE: Final = 0.1
+MIN_CHANGE: Final = 0.1
 #: The smallest decrease if a side has one instance. Two processes of the same code can differ by this much for their
 #: whole life. Smaller increases are still reported, because a missed regression costs more than a missed improvement.
-_LEAST_SINGLE_DECREASE: Final = 0.15
-#: With fewer calls on a side, one dear call (imports, a garbage collection) moves the mean by ``LEAST_CHANGE``. The
+_MIN_SINGLE_DECREASE: Final = 0.15
+#: With fewer calls on a side, one dear call (imports, a garbage collection) moves the mean by ``MIN_CHANGE``. The
 #: handler's own change must then be as large as a common one.
-_LEAST_PRECISE_CALLS: Final = 10
+_MIN_PRECISE_CALLS: Final = 10
 #: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
 #: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
-LEAST_COMMON_CHANGE: Final = 0.3
+MIN_COMMON_CHANGE: Final = 0.3
 _COMMON_DEVIATIONS: Final = 3.0
 #: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
 #: handlers are noisier and weigh less.
@@ -42,15 +42,15 @@ _FULL_VOTE: Final = 0.05
 #: The changes of handlers differ by this much through noise alone, as a difference of logarithms.
 _EVEN_SPREAD: Final = 0.05
 #: The number of unchanged handlers that suffice to show the machine's speed.
-_LEAST_STEADY: Final = 3
+_MIN_STEADY: Final = 3
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 _UNDECIDED: Final = (0.4, 0.6)
 #: A machine changes the speed of some code up to this many times as much as the rest, depending on its use of caches.
-_MOST_UNEVEN: Final = 2.0
+_MAX_UNEVEN: Final = 2.0
 #: A call takes up to this many times the CPU time on an idle host as on a busy one.
-_MOST_IDLE_FACTOR: Final = 1.6
+_MAX_IDLE_FACTOR: Final = 1.6
 #: The weighted quantile that represents the handlers that changed least. The minimum itself is too noisy.
-_LEAST_CHANGED: Final = 0.1
+_MIN_CHANGED: Final = 0.1
 #: The number of intervals that each side is divided into to test all handlers together.
 _COMMON_INTERVALS: Final = 6
 #: With few steps or samples, the CPU time must change by this factor and by this much in total.
@@ -103,15 +103,15 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
     # A single step may have too few calls of the other handlers to show the machine's speed.
     left, right = (Observed(relative(side.steps.merged(CALL_INTERVALS)), relative(side.instances)) for side in sides)
-    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), LEAST_CHANGE / 2), 0.0)
+    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), MIN_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
     is_single = not all(one.has_several_instances for one in sides)
-    least = np.log1p(np.where(is_single & (signs < 0), _LEAST_SINGLE_DECREASE, LEAST_CHANGE))
-    is_large = signs * changes >= math.log1p(LEAST_COMMON_CHANGE)
-    least += ~is_large * _unevenness(changes, (_MOST_UNEVEN - 1) * shared * signs.astype(np.float64))
-    is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(LEAST_CHANGE / 2))
-    is_own &= is_large | (calls.min(axis=0) >= _LEAST_PRECISE_CALLS)
+    least = np.log1p(np.where(is_single & (signs < 0), _MIN_SINGLE_DECREASE, MIN_CHANGE))
+    is_large = signs * changes >= math.log1p(MIN_COMMON_CHANGE)
+    least += ~is_large * _unevenness(changes, (_MAX_UNEVEN - 1) * shared * signs.astype(np.float64))
+    is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(MIN_CHANGE / 2))
+    is_own &= is_large | (calls.min(axis=0) >= _MIN_PRECISE_CALLS)
     is_widespread = is_large & _is_beyond_machine(signs, changes, cpu_ns[0]) & ~_is_contradicted(sides, changes)
     significant: I64 = signs * (is_own | is_widespread)
     return significant
@@ -119,9 +119,9 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
 def _is_beyond_machine(signs: I64, changes: F64, cpu_ns: F64) -> Mask:
     """Return whether each change is more than the machine explains, judged by the handlers that changed least."""
-    lowest, highest = _voted_quantiles(changes, cpu_ns, (_LEAST_CHANGED, 1 - _LEAST_CHANGED))
-    explained = _MOST_UNEVEN * np.where(signs > 0, lowest, -highest)
-    found: Mask = signs * changes - explained >= math.log1p(LEAST_CHANGE)
+    lowest, highest = _voted_quantiles(changes, cpu_ns, (_MIN_CHANGED, 1 - _MIN_CHANGED))
+    explained = _MAX_UNEVEN * np.where(signs > 0, lowest, -highest)
+    found: Mask = signs * changes - explained >= math.log1p(MIN_CHANGE)
     return found
 
 
@@ -136,11 +136,11 @@ def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
     cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
     expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0
-    if is_known.sum() < _LEAST_STEADY:  # a release may trade the CPU time of one or two handlers for waiting
+    if is_known.sum() < _MIN_STEADY:  # a release may trade the CPU time of one or two handlers for waiting
         return np.zeros_like(changes, np.bool_)
     waiting = float(np.median(np.log(after[is_known] / expected[is_known])))
-    is_opposite = (changes < 0) & (waiting >= math.log1p(LEAST_DURATION_CHANGE))
-    found: Mask = is_opposite & (np.abs(changes) < math.log(_MOST_IDLE_FACTOR))
+    is_opposite = (changes < 0) & (waiting >= math.log1p(MIN_DURATION_CHANGE))
+    found: Mask = is_opposite & (np.abs(changes) < math.log(_MAX_IDLE_FACTOR))
     return found
 
 
@@ -159,8 +159,8 @@ def _reference_weights(usual_ns: F64, calls: F64, own_changes: F64) -> F64:
     seem to have changed are left out, unless too few others remain.
     """
     weights: F64 = np.minimum(1.0, np.quantile(usual_ns, 0.5, weights=calls, method="inverted_cdf") / usual_ns)
-    is_steady = np.abs(own_changes) < math.log1p(LEAST_CHANGE)
-    return weights * is_steady if is_steady.sum() >= _LEAST_STEADY else weights
+    is_steady = np.abs(own_changes) < math.log1p(MIN_CHANGE)
+    return weights * is_steady if is_steady.sum() >= _MIN_STEADY else weights
 
 
 def shared_change(changes: F64, cpu_ns: F64) -> float:
@@ -191,7 +191,7 @@ def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
     # The load of a machine drifts, so more intervals do not average it out. More instances do.
     over_time = np.mean([_log_variance(one.merged(_COMMON_INTERVALS)) for one in (left, right)])
     over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)
-    least = max(math.log1p(LEAST_COMMON_CHANGE), _COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
+    least = max(math.log1p(MIN_COMMON_CHANGE), _COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
     return int(np.sign(change)) if abs(change) >= least and lasts(left, right)[0] else 0
 
 

@@ -25,17 +25,17 @@ from ingest.releases.analysis.significance import (
 )
 
 #: The smallest change in a mean or median, in nanoseconds and as a fraction of the smaller value.
-LEAST_NS: Final = 10e6
-LEAST_CHANGE: Final = 0.25
+MIN_NS: Final = 10e6
+MIN_CHANGE: Final = 0.25
 #: The fraction for the 95th percentile, which varies more.
-LEAST_TAIL_CHANGE: Final = 1.0
+MIN_TAIL_CHANGE: Final = 1.0
 #: A host is blamed for at most this factor. Beyond it, the other handlers have probably changed too.
-MOST_HOST_FACTOR: Final = 4.0
+MAX_HOST_FACTOR: Final = 4.0
 
 
 def least_change_ns(before: F64, after: F64) -> F64:
     """Return the smallest difference between two mean times that is reported."""
-    least: F64 = np.maximum(LEAST_NS, LEAST_CHANGE * np.minimum(before, after))
+    least: F64 = np.maximum(MIN_NS, MIN_CHANGE * np.minimum(before, after))
     return least
 
 
@@ -46,7 +46,7 @@ def duration_signs(left: CallSide, right: CallSide) -> I64:
     if (is_tested := left.has_steps & right.has_steps & (before > 0) & (after > 0)).any():
         was, now = (one.of(is_tested).observed(Measure.DURATION) for one in (left, right))
         signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, least_change_ns(before, after)[is_tested], 0.0)
-    for q, least in ((0.5, LEAST_CHANGE), (0.95, LEAST_TAIL_CHANGE)):
+    for q, least in ((0.5, MIN_CHANGE), (0.95, MIN_TAIL_CHANGE)):
         signs = np.where(signs, signs, quantile_signs(left, right, q, least))
     return signs
 
@@ -59,11 +59,11 @@ def quantile_signs(left: CallSide, right: CallSide, q: float, least_change: floa
     signs = np.zeros(len(left.histograms), np.int64)
     for at, both in enumerate(zip(left.histograms, right.histograms, strict=True)):
         before, after = (one.quantile(q) for one in both)
-        if before and after and abs(after - before) >= max(LEAST_NS, least_change * min(before, after)):
+        if before and after and abs(after - before) >= max(MIN_NS, least_change * min(before, after)):
             was, now = ((one.calls_above(math.sqrt(before * after)), one.calls) for one in both)
             signs[at] = np.sign(after - before) * (fisher_p_value(was, now) <= COUNT_LEVEL / len(signs))
     if signs.any():
-        least = np.full(len(signs), (1 - q) * LEAST_NS)
+        least = np.full(len(signs), (1 - q) * MIN_NS)
         signs *= is_consistent(left.observed(Measure.DURATION), right.observed(Measure.DURATION), least)
         signs *= signs * (right.mean(Measure.DURATION) - left.mean(Measure.DURATION)) > 0
     return signs
@@ -84,4 +84,4 @@ def host_factors(left: CallSide, right: CallSide) -> F64:
     if len(known) > 1:
         changes = np.log(after[known] / before[known])
         factors[known] = np.exp([np.median(np.delete(changes, at)) for at in range(len(known))])
-    return np.clip(factors, 1 / MOST_HOST_FACTOR, MOST_HOST_FACTOR)
+    return np.clip(factors, 1 / MAX_HOST_FACTOR, MAX_HOST_FACTOR)

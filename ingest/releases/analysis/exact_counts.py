@@ -18,13 +18,13 @@ from ingest.releases.analysis.significance import (
 )
 
 #: The smallest change in the queries per call, as a number and as a fraction of the smaller value.
-LEAST_QUERIES: Final = 2.0
-LEAST_QUERY_CHANGE: Final = 0.25
+MIN_QUERIES: Final = 2.0
+MIN_QUERY_CHANGE: Final = 0.25
 #: The fraction for handlers whose calls differ between the sides and fall in too few steps to show their variation.
-_LEAST_UNTESTED_CHANGE: Final = 1.0
+_MIN_UNTESTED_CHANGE: Final = 1.0
 #: The smallest change in the failure rate, in absolute terms and as a fraction of the smaller rate.
-LEAST_FAILURE_RATE: Final = 0.01
-_LEAST_FAILURE_CHANGE: Final = 0.5
+MIN_FAILURE_RATE: Final = 0.01
+_MIN_FAILURE_CHANGE: Final = 0.5
 #: Replayed calls that start or stop failing at this rate need no test. Rarer failures may be chance.
 _CLEAR_FAILURE_RATE: Final = 0.25
 #: Two sides ran the same workload if this fraction of their calls belongs to handlers with equal numbers of calls.
@@ -44,8 +44,8 @@ def query_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
     """Return 1 for each handler whose queries per call grew, -1 if they shrank, and otherwise 0."""
     before, after = left.mean(Measure.QUERIES), right.mean(Measure.QUERIES)
     has_steps = left.has_steps & right.has_steps
-    fraction = np.where(has_steps | is_replayed, LEAST_QUERY_CHANGE, _LEAST_UNTESTED_CHANGE)
-    least = np.maximum(LEAST_QUERIES, fraction * np.minimum(before, after)) * (1 - 1e-9)
+    fraction = np.where(has_steps | is_replayed, MIN_QUERY_CHANGE, _MIN_UNTESTED_CHANGE)
+    least = np.maximum(MIN_QUERIES, fraction * np.minimum(before, after)) * (1 - 1e-9)
     is_direct = (is_replayed | ~has_steps) & (np.abs(after - before) >= least)
     is_direct &= is_consistent(left.observed(Measure.QUERIES), right.observed(Measure.QUERIES), least)
     signs: I64 = np.sign(after - before).astype(np.int64) * is_direct
@@ -58,7 +58,7 @@ def query_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
 def failure_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
     """Return 1 for each handler whose failure rate grew, -1 if it shrank, and otherwise 0."""
     before, after = left.mean(Measure.FAILURES), right.mean(Measure.FAILURES)
-    least = np.maximum(LEAST_FAILURE_RATE, _LEAST_FAILURE_CHANGE * np.minimum(before, after))
+    least = np.maximum(MIN_FAILURE_RATE, _MIN_FAILURE_CHANGE * np.minimum(before, after))
     has_changed = left.has_outcomes & right.has_outcomes & (np.abs(after - before) >= least)
     has_changed &= is_consistent(left.observed(Measure.FAILURES), right.observed(Measure.FAILURES), least)
     # Handlers that never fail cannot raise a false alarm, so they do not count as comparisons.

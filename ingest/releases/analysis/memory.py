@@ -21,12 +21,12 @@ from ingest.profiles.step_series import StepSeries
 from ingest.text.units import quantity
 
 #: The smallest change that is reported, as a fraction of the smaller value and in bytes.
-_LEAST_FRACTION: Final = 0.1
-_LEAST_BYTES: Final = 8 << 20
+_MIN_FRACTION: Final = 0.1
+_MIN_BYTES: Final = 8 << 20
 #: A change must be at least this many times the noise between adjacent intervals.
 _TIMES_NOISE: Final = 3.0
 #: The minimum number of points of a process on one side. The points are averaged into at most ``_INTERVALS`` intervals.
-_LEAST_POINTS: Final = 3
+_MIN_POINTS: Final = 3
 _INTERVALS: Final = 12
 #: The median absolute second difference of normally distributed noise, in standard deviations.
 _SECOND_DIFFERENCE: Final = 0.6745 * 6**0.5
@@ -90,7 +90,7 @@ def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> Me
 
 def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
     """Return whether two amounts of memory differ by enough to be reported, and by more than ``noise``."""
-    return abs(right_bytes - left_bytes) > max(_LEAST_BYTES, _LEAST_FRACTION * min(left_bytes, right_bytes), noise)
+    return abs(right_bytes - left_bytes) > max(_MIN_BYTES, _MIN_FRACTION * min(left_bytes, right_bytes), noise)
 
 
 def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
@@ -133,7 +133,7 @@ def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
     found = []
     for one in processes:
         count = len(one.values)
-        if count >= _LEAST_POINTS:
+        if count >= _MIN_POINTS:
             starts = np.linspace(0, count, min(count, _INTERVALS), endpoint=False).astype(np.int64)
             intervals = np.add.reduceat(one.values, starts) / np.diff(starts, append=count)
             # Second differences ignore a trend, and their median ignores a step.

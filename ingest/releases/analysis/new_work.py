@@ -14,12 +14,12 @@ from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.releases.analysis.code_lines import PathValues, cause_at, grown_line
 from ingest.releases.analysis.permutation_test import F64, merged_rows
-from ingest.releases.analysis.significance import LEAST_STEPS, fisher_p_value
+from ingest.releases.analysis.significance import MIN_STEPS, fisher_p_value
 
 #: A function's share of its handler must grow by this factor.
 _FACTOR: Final = 3.0
 #: It must add this fraction to the handler's CPU time.
-_LEAST_ADDED: Final = 0.08
+_MIN_ADDED: Final = 0.08
 #: The CPU time that counts as one observation: a sample at the default rate.
 _SAMPLE_NS: Final = 10e6
 #: The significance level. It allows for a hundred functions.
@@ -28,7 +28,7 @@ _LEVEL: Final = 1e-4
 _MODULE: Final = "<module>"
 _PERIODS: Final = 8
 #: New work of the whole service must be sampled in handlers that have this fraction of the calls.
-_MOST_CALLS: Final = 0.75
+_MAX_CALLS: Final = 0.75
 
 
 class WorkSpread(NamedTuple):
@@ -42,12 +42,12 @@ class WorkSpread(NamedTuple):
     def is_general(self) -> bool:
         """Whether the function runs most of the time, in most instances, and in most of the selected handlers."""
         steps = self.steps[self.steps[:, 1] > 0]
-        if len(steps) < LEAST_STEPS or self.instance_fraction < 0.5:
+        if len(steps) < MIN_STEPS or self.instance_fraction < 0.5:
             return False
         cpu_ns, calls = merged_rows(steps, _PERIODS).T
         is_usual = cpu_ns / calls > 0.5 * self.steps[:, 0].sum() / calls.sum()
         reach = np.average(self.handlers[:, 0] > 0, weights=self.handlers[:, 1])
-        return bool(is_usual.mean() > 0.5 and reach >= _MOST_CALLS)
+        return bool(is_usual.mean() > 0.5 and reach >= _MAX_CALLS)
 
 
 def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Cause | None:
@@ -60,7 +60,7 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Ca
     function = max(grown, key=lambda one: now[one] - was[one])
     added_ns = now[function] - was[function]
     lost_ns = max((was[one] - now[one] for one in was if one != NO_SITE.function), default=0.0)
-    is_added = added_ns >= max(_LEAST_ADDED * change.left.cpu_ns, 2 * lost_ns)
+    is_added = added_ns >= max(_MIN_ADDED * change.left.cpu_ns, 2 * lost_ns)
     left, right = (
         (round(own_ns * side.calls / _SAMPLE_NS), round(all_ns * side.calls / _SAMPLE_NS))
         for side, own_ns, all_ns in ((change.left, was[function], old_ns), (change.right, now[function], new_ns))

@@ -15,7 +15,7 @@ from ingest.releases.analysis.call_changes import CallComparison, HandlerChange,
 from ingest.releases.analysis.call_totals import CallSide, Mask
 from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
 from ingest.releases.analysis.durations import (
-    LEAST_CHANGE,
+    MIN_CHANGE,
     duration_signs,
     host_factors,
     least_change_ns,
@@ -26,20 +26,20 @@ from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.significance import COUNT_LEVEL, fisher_p_value
 
 #: A handler with calls in too few steps is compared if it has this many calls on each side.
-LEAST_CALLS: Final = 10
+MIN_CALLS: Final = 10
 #: A handler's change in CPU time must amount to this fraction of the smallest change of a function.
 _OF_SMALLEST_CHANGE: Final = 0.25
 #: A new handler is expensive if its calls have ``_NEW_POINTS`` percent of the total, and if each costs at least
-#: ``_NEW_LEAST`` and ``_NEW_FACTOR`` times the baseline's typical call. In a test suite, the share says nothing about
-#: real traffic, so the factor is higher.
+#: ``_MIN_NEW_COST`` and ``_NEW_FACTOR`` times the baseline's typical call. In a test suite, the share says nothing
+#: about real traffic, so the factor is higher.
 _NEW_POINTS: Final = 4.0
-_NEW_LEAST: Final = {Measure.CPU: 5e6, Measure.QUERIES: 20.0}
+_MIN_NEW_COST: Final = {Measure.CPU: 5e6, Measure.QUERIES: 20.0}
 _NEW_FACTOR, _NEW_FACTOR_IN_TESTS = 0.5, 2.0
 #: The stacks of a handler are searched for new work if its CPU time per call grew by this factor, and by this much
 #: in total. Less would have too few samples.
 _SUSPECT_FACTOR: Final = 1.05
 _SUSPECT_NS: Final = 100e6
-_MOST_SUSPECTS: Final = 3
+_MAX_SUSPECTS: Final = 3
 #: A new handler is taken for a renamed one if a handler disappeared that cost at least this fraction per call.
 _RENAMED: Final = 2 / 3
 #: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
@@ -75,7 +75,7 @@ class Proposal:
 def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
     """Compare the handlers that have enough calls on both sides, and list the others."""
     is_replayed = replayed(left, right)
-    is_enough = [one.has_steps | (one.calls >= LEAST_CALLS) for one in (left, right)]
+    is_enough = [one.has_steps | (one.calls >= MIN_CALLS) for one in (left, right)]
     is_compared = is_replayed | (is_enough[0] & is_enough[1])
     # Version 0.8 of the profiler sends no method, names routes differently, and measures only a part of a request.
     with_methods = {any(one.method for one in compress(handlers, side.calls)) for side in (left, right)}
@@ -125,7 +125,7 @@ def _changes(
     cpu, common_cpu = cpu_signs(left, right, is_material)
     durations, sql_ns = duration_signs(left, right), [one.mean(Measure.SQL_TIME) for one in (left, right)]
     added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
-    least_sql_ns = np.maximum(least_change_ns(*sql_ns), LEAST_CHANGE * added_ns)
+    least_sql_ns = np.maximum(least_change_ns(*sql_ns), MIN_CHANGE * added_ns)
     signs = {
         Measure.FAILURES: failure_signs(left, right, is_replayed),
         Measure.CPU: cpu | common_cpu if len(handlers) == 1 else cpu,
@@ -163,7 +163,7 @@ def _suspects(
     has_grown &= [one not in known and not one.is_mixture for one in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
-    for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MOST_SUSPECTS]:
+    for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MAX_SUSPECTS]:
         yield HandlerChange(
             handlers[at], _mean_call(left, at), _mean_call(right, at), {Measure.CPU: float(points[at])}, {}
         )
@@ -172,7 +172,7 @@ def _suspects(
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
     """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros."""
     before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
-    sign = int(np.sign(after - before)) if abs(after - before) >= LEAST_CHANGE * min(before, after) else 0
+    sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
     return np.full_like(signs, sign if (signs == sign).sum() >= max(3, _TOGETHER * len(signs)) else 0)
 
 
@@ -195,7 +195,7 @@ def _new_handlers(
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
         sizes = {}
-        for measure, least in _NEW_LEAST.items():
+        for measure, least in _MIN_NEW_COST.items():
             before, cost = left.mean(measure), right.mean(measure)[at]
             typical = min(
                 np.average(before, weights=usual), np.quantile(before, 0.5, weights=usual, method="inverted_cdf")

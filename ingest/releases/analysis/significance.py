@@ -21,13 +21,13 @@ COUNT_LEVEL: Final = 0.01
 #: The number of intervals that each side is divided into to test a measure per call.
 CALL_INTERVALS: Final = 12
 #: The minimum number of non-empty steps per side.
-LEAST_STEPS: Final = 5
+MIN_STEPS: Final = 5
 #: A side is divided into this many periods to see whether a difference lasts.
 _PERIODS: Final = 4
 #: A period shows a difference if it has this fraction of it. The rest allows for noise.
 _VISIBLE: Final = 1 / 3
 #: Further terms of Fisher's test are negligible for up to a billion calls.
-_MOST_TERMS: Final = 100_000
+_MAX_TERMS: Final = 100_000
 _SEED: Final = 1
 
 
@@ -67,7 +67,7 @@ def is_consistent(left: Observed, right: Observed, least: F64) -> NDArray[np.boo
     for side, own, other in ((left.steps, before, after), (right.steps, after, before)):
         periods = side.merged(2 * _PERIODS).each
         is_rare = 2 * (periods - other >= _VISIBLE * (own - other)).sum(axis=0) < (~np.isnan(periods)).sum(axis=0)
-        found &= ~(is_rare & (own > other) & ((side.denominators > 0).sum(axis=0) >= LEAST_STEPS))
+        found &= ~(is_rare & (own > other) & ((side.denominators > 0).sum(axis=0) >= MIN_STEPS))
     return found
 
 
@@ -86,7 +86,7 @@ def fisher_p_value(left: tuple[int, int], right: tuple[int, int]) -> float:
         ((min(one), one[1]) for one in (left, right)), key=lambda one: one[0] / one[1]
     )
     observed = _log_choose(few_of, few) + _log_choose(many_of, many) - _log_choose(few_of + many_of, few + many)
-    moved = np.arange(min(few, many_of - many, _MOST_TERMS), dtype=np.float64)
+    moved = np.arange(min(few, many_of - many, _MAX_TERMS), dtype=np.float64)
     ratios = (few - moved) * (many_of - many - moved) / ((few_of - few + moved + 1) * (many + moved + 1))
     return float(np.exp(observed) * (1 + np.cumprod(ratios).sum()))
 

@@ -23,7 +23,7 @@ from ingest.text.chat_text import Escape
 from ingest.text.units import counted
 
 #: Maximum number of routes and tasks that a paragraph describes.
-MOST_DESCRIBED: Final = 5
+MAX_DESCRIBED: Final = 5
 #: A function that used to cost less than this fraction is mentioned if it runs in every call.
 _MOSTLY_NEW: Final = 0.25
 #: Display names of sample types, as used after "44 % of".
@@ -44,8 +44,8 @@ def sentence(
 ) -> str:
     """Return :func:`summary_lines` as one paragraph, shortened if many routes and tasks changed."""
     lines = summary_lines(comparison, profile_type, smallest_change, release, escape)
-    if (more := len(comparison.handlers or ()) - MOST_DESCRIBED) > 0:
-        lines[MOST_DESCRIBED : MOST_DESCRIBED + more] = [f"{counted(more, 'other handler')} changed too."]
+    if (more := len(comparison.handlers or ()) - MAX_DESCRIBED) > 0:
+        lines[MAX_DESCRIBED : MAX_DESCRIBED + more] = [f"{counted(more, 'other handler')} changed too."]
     return " ".join(lines)
 
 
@@ -116,7 +116,7 @@ def functions_named(comparison: Comparison) -> list[str]:
     causes = further_causes(comparison)
     of_lines = [
         function_name(cause.site)
-        for one in (comparison.handlers or ())[:MOST_DESCRIBED]
+        for one in (comparison.handlers or ())[:MAX_DESCRIBED]
         for _, cause in time_causes(one)
         if not is_template(cause.site)
     ]

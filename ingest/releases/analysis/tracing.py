@@ -9,7 +9,7 @@ from typing import Final
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
-from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_NS
+from ingest.releases.analysis.durations import MIN_CHANGE, MIN_NS
 from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
 from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_waits
@@ -18,7 +18,7 @@ from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_
 StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
-_MOST_TRACED: Final = 10
+_MAX_TRACED: Final = 10
 #: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
 _UNEVEN: Final = 1.5
 #: A line's waiting is not the whole service's if this fraction of it is reported for single handlers.
@@ -59,7 +59,7 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
         host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
         if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
             traced += 1
-            has_budget = traced <= _MOST_TRACED or one.handler == WHOLE_SERVICE
+            has_budget = traced <= _MAX_TRACED or one.handler == WHOLE_SERVICE
             change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
             if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
@@ -76,7 +76,7 @@ def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison
     """Add the responsible lines to the handlers that got worse."""
     if not comparison.changes:
         return comparison
-    first, rest = comparison.changes[:_MOST_TRACED], comparison.changes[_MOST_TRACED:]
+    first, rest = comparison.changes[:_MAX_TRACED], comparison.changes[_MAX_TRACED:]
     traced = [replace(one, causes={**one.causes, **dict(_causes(one, read))}) for one in first]
     is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
@@ -88,7 +88,7 @@ def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
     short, long = (one.left, one.right)[::sign]
     pairs = (short.duration_ns, long.duration_ns), (short.median_ns, long.median_ns)
     return has_longer_tail(short, long, host_factor) or any(
-        before and after and after - host_factor * before >= max(LEAST_NS, LEAST_CHANGE * host_factor * before)
+        before and after and after - host_factor * before >= max(MIN_NS, MIN_CHANGE * host_factor * before)
         for before, after in pairs
     )
 

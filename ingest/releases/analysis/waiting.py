@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.releases.analysis.call_changes import MeanCall
 from ingest.releases.analysis.code_lines import CodePath, PathValues
-from ingest.releases.analysis.durations import LEAST_CHANGE, LEAST_TAIL_CHANGE, MOST_HOST_FACTOR
+from ingest.releases.analysis.durations import MAX_HOST_FACTOR, MIN_CHANGE, MIN_TAIL_CHANGE
 
 #: A line blocks if its wall time is this many times its CPU time. The factor rises to the second value with the
 #: line's share of the handler's CPU time, because an overloaded host adds all its delay to a line that has all of it.
@@ -20,9 +20,9 @@ _BLOCKING, _BLOCKING_IF_HOT = 15.0, 150.0
 #: The CPU time that a line may have used without being sampled.
 _UNSAMPLED_NS: Final = 20e6
 #: This many blocking functions must account for half of the added duration.
-_MOST_FUNCTIONS: Final = 3
+_MAX_FUNCTIONS: Final = 3
 #: Outside application code, calls also wait for thread pools and the GIL. Only a longer wait per call counts there.
-_LEAST_LIBRARY_NS: Final = 100e6
+_MIN_LIBRARY_NS: Final = 100e6
 #: Without stacks, the added waiting must be this many times the CPU time of the whole call.
 _TIMES_CPU: Final = 5.0
 
@@ -49,7 +49,7 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
     if added_ns <= 0:
         return None
     if not long.wall:
-        least_ns = max(short.wait_ns * ((1 + LEAST_CHANGE) * host_factor - 1), _TIMES_CPU * long.mean.cpu_ns)
+        least_ns = max(short.wait_ns * ((1 + MIN_CHANGE) * host_factor - 1), _TIMES_CPU * long.mean.cpu_ns)
         return {} if added_ns >= least_ns else None
     floor_ns = _UNSAMPLED_NS / long.mean.calls
     all_cpu_ns = sum(long.cpu.values()) + floor_ns
@@ -61,16 +61,14 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
     blocking = {one: ns for one, ns in long.wall.items() if ns >= least_wall_ns(one)}
     before, after = _by_functions(short.wall), _by_functions(blocking)
     growth = {one: after[one] - before[one] for one in after}
-    grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _LEAST_LIBRARY_NS)]
-    grown = sorted(grown, key=growth.__getitem__)[-_MOST_FUNCTIONS:]
+    grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _MIN_LIBRARY_NS)]
+    grown = sorted(grown, key=growth.__getitem__)[-_MAX_FUNCTIONS:]
     was, now = (sum(side[one] for one in grown) for side in (before, after))
     # The rest of the call shows the state of the host too, even if there is no other handler.
     rest_before, rest_after = sum(short.wall.values()) - was, sum(long.wall.values()) - now
     rest_factor = (rest_after + _BLOCKING * floor_ns) / (rest_before + _BLOCKING * floor_ns)
-    host_factor = max(host_factor, min(rest_factor, MOST_HOST_FACTOR))
-    is_beyond_host = now >= (1 + LEAST_CHANGE) * host_factor * was or has_longer_tail(
-        short.mean, long.mean, host_factor
-    )
+    host_factor = max(host_factor, min(rest_factor, MAX_HOST_FACTOR))
+    is_beyond_host = now >= (1 + MIN_CHANGE) * host_factor * was or has_longer_tail(short.mean, long.mean, host_factor)
     if 2 * (now - was) < added_ns or not is_beyond_host:
         return None
     return {one: ns for one, ns in blocking.items() if _functions(one) in grown}
@@ -78,7 +76,7 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
 
 def has_longer_tail(short: MeanCall, long: MeanCall, host_factor: float) -> bool:
     """Return whether the 95th percentile grew clearly more than ``host_factor``."""
-    return bool(short.p95_ns and long.p95_ns and long.p95_ns >= (1 + LEAST_TAIL_CHANGE) * host_factor * short.p95_ns)
+    return bool(short.p95_ns and long.p95_ns and long.p95_ns >= (1 + MIN_TAIL_CHANGE) * host_factor * short.p95_ns)
 
 
 def _functions(path: CodePath) -> tuple[str, str]:

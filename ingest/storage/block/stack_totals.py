@@ -19,7 +19,7 @@ from ingest.storage.parts.node_sums import NodeSums
 
 #: Totals are stored only if each total replaces at least this many samples on average. The totals then add only a few
 #: percent to the size of a block.
-LEAST_SAMPLES: Final = 32
+MIN_SAMPLES: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class TotalsWriter:
         The totals are skipped if the root node has a value, because ``stacks.parquet`` has no row for the root.
         """
         stack, value = self._sums.take()
-        if len(stack) and stack[0] and self._samples >= LEAST_SAMPLES * len(stack):
+        if len(stack) and stack[0] and self._samples >= MIN_SAMPLES * len(stack):
             self._found.append(Totals(np.full(len(stack), self._kind), stack, value))
         self._samples = 0
 

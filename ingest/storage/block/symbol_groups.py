@@ -21,10 +21,10 @@ from ingest.storage.block.symbol_tables import column, owned, symbols_of
 
 #: Minimum and maximum rows per row group of stacks. Small services share a row group, and a large service spans several
 #: row groups.
-LEAST_ROWS: Final = 4096
-MOST_ROWS: Final = 64 * 1024
+MIN_ROWS: Final = 4096
+MAX_ROWS: Final = 64 * 1024
 #: Minimum rows per row group of functions. Services have many names in common, and a group stores each name once.
-LEAST_FUNCTIONS: Final = 16 * 1024
+MIN_FUNCTIONS: Final = 16 * 1024
 
 
 def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
@@ -39,11 +39,11 @@ def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
     last_before = np.maximum.accumulate(location)[:-1]
     first_behind = np.minimum.accumulate(location[::-1])[::-1][1:]
     apart = 1 + np.flatnonzero((last_before < first_behind) & (symbols.node_parent[2:] == 0))
-    stacks = _thinned(apart, LEAST_ROWS)
+    stacks = _thinned(apart, MIN_ROWS)
     locations = first_behind[stacks - 1].astype(np.int64)
     # needed[i] is the number of functions that the first i lines need.
     needed = np.concatenate((np.zeros(1, np.int64), np.maximum.accumulate(symbols.line_function).astype(np.int64) + 1))
-    functions = _thinned(needed[symbols.location_line_offsets[locations]], LEAST_FUNCTIONS)
+    functions = _thinned(needed[symbols.location_line_offsets[locations]], MIN_FUNCTIONS)
     return {schema.STACKS: stacks.tolist(), schema.LOCATIONS: locations.tolist(), schema.FUNCTIONS: functions.tolist()}
 
 

@@ -42,7 +42,7 @@ from ingest.storage.block.meta import (
 )
 from ingest.storage.block.spans import SpanWriter
 from ingest.storage.block.stack_totals import TotalsWriter
-from ingest.storage.block.symbol_groups import MOST_ROWS, symbol_cuts
+from ingest.storage.block.symbol_groups import MAX_ROWS, symbol_cuts
 from ingest.storage.block.symbol_tables import symbol_tables
 from ingest.storage.files.fs import DISK, TMP_SUFFIX, Files, fsync_file, rename_durably, write_file_durably
 from ingest.storage.parts.content import Content, PickedSamples
@@ -140,7 +140,7 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
         tables[schema.STACKS] = tables[schema.STACKS].append_column(schema.TOTALS_FIELD, column)
     symbol_groups = symbol_cuts(symbols) if by_service else {}
     for path, table in tables.items():
-        most_rows = ROW_GROUP_LABELS if "labels" in table.schema.names else MOST_ROWS if by_service else None
+        most_rows = ROW_GROUP_LABELS if "labels" in table.schema.names else MAX_ROWS if by_service else None
         with _parquet_writer(directory / path, table.schema, level) as writer:
             for start, end in pairwise([0, *symbol_groups.get(path, ()), table.num_rows]):
                 writer.write_table(table.slice(start, end - start), row_group_size=most_rows)

@@ -37,7 +37,7 @@ KEYS: Final = ("service", "library", "function", "caller")
 VALUES: Final = ("self", "total", "entered")
 SCHEMA: Final = pa.schema([*((name, pa.string()) for name in KEYS), *((name, pa.int64()) for name in VALUES)])
 #: The function list contains at most this many functions per part: those with the most self time.
-MOST_FUNCTIONS: Final = 2000
+MAX_FUNCTIONS: Final = 2000
 #: Number of entries to buffer in memory before they are summed or yielded.
 MAX_ENTRIES: Final = 1 << 19
 
@@ -51,7 +51,7 @@ def narrowed(table: Costs, choice: CostFilter) -> Costs:
         # Use ``entered``, because the totals of a library's functions overlap.
         return summed(table.set_column(SCHEMA.names.index("total"), "total", table["entered"]), ("service", "library"))
     if choice.view is CostView.FUNCTIONS:
-        return largest(summed(table, ("library", "function")), "self", MOST_FUNCTIONS)
+        return largest(summed(table, ("library", "function")), "self", MAX_FUNCTIONS)
     table = table.filter(_compute.equal(table["library"], choice.library))
     return table if choice.function is None else table.filter(_compute.equal(table["function"], choice.function))
 

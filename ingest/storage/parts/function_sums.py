@@ -19,7 +19,7 @@ from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.sample_sums import SampleSource
 
 #: Functions with a smaller share of a part's total are omitted, which bounds the size of the result.
-LEAST_SHARE: Final = 1 / 2000
+MIN_SHARE: Final = 1 / 2000
 _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
 
 
@@ -67,11 +67,11 @@ def _added(found: I64) -> I64:
 
 
 def _without_small(names: list[str], sums: I64) -> FunctionSums:
-    """Drop the functions whose share of the total is below LEAST_SHARE."""
+    """Drop the functions whose share of the total is below MIN_SHARE."""
     cell, function, total = sums.T
     of_function = np.zeros(len(names) + 1, np.int64)
     np.add.at(of_function, function, total)
-    is_selected = of_function >= max(1, of_function[-1] * LEAST_SHARE)
+    is_selected = of_function >= max(1, of_function[-1] * MIN_SHARE)
     is_selected[-1] = True
     number = np.cumsum(is_selected) - 1
     selected = is_selected[function]

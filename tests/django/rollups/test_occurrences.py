@@ -83,7 +83,7 @@ def test_deleted_profiles_are_not_found(merged: Scene) -> None:
 
 
 def test_a_name_that_is_too_short_is_rejected(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(occurrences, "MOST", 1)
+    monkeypatch.setattr(occurrences, "MAX_OCCURRENCES", 1)
     found = get(merged, function="m", prefix="true")
     assert (found["status"], found["reason"]) == (400, "bad_request")
     assert "more of the function name" in found["message"]

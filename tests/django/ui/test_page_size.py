@@ -11,9 +11,9 @@ from phlareweb.web.bundling import Form, bundled
 from phlareweb.web.static_files import BUNDLES, ON_DEMAND
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
-MOST_BYTES = 73_000
+MAX_BYTES = 73_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
-MOST_BYTES_ON_DEMAND = {
+MAX_BYTES_ON_DEMAND = {
     "phlare/alerts.js": 13_000,
     "phlare/tokens.js": 5_500,
     "phlare/graph.js": 17_500,
@@ -44,12 +44,12 @@ def sent_on_demand() -> dict[str, bytes]:
 
 def test_the_initial_scripts_are_within_their_size_budget() -> None:
     sizes = {name: len(gzip.compress(content, 9)) for name, content in sent().items()}
-    assert sum(sizes.values()) <= MOST_BYTES, sizes
+    assert sum(sizes.values()) <= MAX_BYTES, sizes
 
 
 def test_each_view_that_is_loaded_on_demand_is_small() -> None:
     sizes = {name: len(gzip.compress(content, 9)) for name, content in sent_on_demand().items()}
-    assert {name: size for name, size in sizes.items() if size > MOST_BYTES_ON_DEMAND[name]} == {}
+    assert {name: size for name, size in sizes.items() if size > MAX_BYTES_ON_DEMAND[name]} == {}
 
 
 def test_bundles_import_only_the_on_demand_views() -> None:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.usefixtures("demo")]
 
-MOST_CALLS, MOST_BYTES = 6, 20_000
+MAX_CALLS, MAX_BYTES = 6, 20_000
 
 
 class Agent:
@@ -52,8 +52,8 @@ def test_the_slow_function_of_the_demo_is_found_with_its_caller_and_line(cluster
     assert "price_items" in neighbors
     assert re.search(r"python_checkout/app\.py:\d+", lines)
     assert "Largest change including callees:" in history
-    assert len(agent.log) <= MOST_CALLS
-    assert sum(len(text.encode()) for text in agent.log) <= MOST_BYTES
+    assert len(agent.log) <= MAX_CALLS
+    assert sum(len(text.encode()) for text in agent.log) <= MAX_BYTES
 
 
 def test_a_service_without_data_is_explained_by_its_rejected_push(cluster: Cluster) -> None:

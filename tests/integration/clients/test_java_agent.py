@@ -23,7 +23,7 @@ SOURCE = Path(__file__).parent / "programs" / "java_app" / "JavaApp.java"
 SERVICE = "java-app"
 SECONDS = 12.0
 #: The program uses five times as much on any machine; less than this means that the profiler did not work.
-LEAST_CPU_NS = SECONDS * 1e9 / 20
+MIN_CPU_NS = SECONDS * 1e9 / 20
 ALLOCATED = "memory:alloc_in_new_tlab_bytes:bytes:space:bytes"
 MONITORS, LOCKS = "mutex:delay:nanoseconds:mutex:count", "block:delay:nanoseconds:block:count"
 TYPES = {
@@ -99,7 +99,7 @@ def test_methods_are_in_the_flame_graph(program: Program) -> None:
     totals = program.totals(CPU)
 
     assert {"JavaApp.main", "JavaApp.handleFastRoute", "JavaApp.countTo", "JavaApp.fillPages"} <= totals.keys()
-    assert totals["JavaApp.main"] >= LEAST_CPU_NS
+    assert totals["JavaApp.main"] >= MIN_CPU_NS
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.integration.clients.test_java_agent import LEAST_CPU_NS, SECONDS, SOURCE, agent_jar
+from tests.integration.clients.test_java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.toolchains import require, run
 from tests.support.cluster.cluster import Cluster, wait_for
@@ -44,4 +44,4 @@ def test_the_profiled_work_is_in_the_flame_graph(
     totals = program.totals(TYPE)
 
     assert {"JavaApp.countTo", "JavaApp.fillPages"} <= totals.keys()
-    assert totals["total"] >= LEAST_CPU_NS
+    assert totals["total"] >= MIN_CPU_NS

@@ -20,7 +20,7 @@ pytestmark = [
 PROGRAM = Path(__file__).parent / "programs" / "python_app.py"
 SECONDS = 9.0
 #: Other tests take part of the CPU time. Less than this means that the profiler did not work.
-LEAST_CPU_NS = SECONDS * 1e9 / 10
+MIN_CPU_NS = SECONDS * 1e9 / 10
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def test_functions_are_in_the_flame_graph(program: Program) -> None:
     totals = program.totals(CPU)
 
     assert {"work_until", "handle_fast_route", "handle_slow_route", "count_to", "add_squares"} <= totals.keys()
-    assert totals["work_until"] >= LEAST_CPU_NS
+    assert totals["work_until"] >= MIN_CPU_NS
     assert totals["add_squares"] > totals["count_to"] > 0
 
 

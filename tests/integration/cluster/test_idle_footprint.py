@@ -17,7 +17,7 @@ pytestmark = [
     pytest.mark.skipif(not Path("/proc/self/smaps_rollup").exists(), reason="only Linux tells shared pages apart"),
 ]
 
-MOST_BYTES = 10**9
+MAX_BYTES = 10**9
 #: Libraries that a process which only starts other processes does not need.
 HEAVY = ("/numba/", "/llvmlite/", "/numpy/", "/pyarrow/")
 
@@ -57,7 +57,7 @@ def test_the_idle_cluster_uses_less_than_a_gigabyte(cluster: Cluster) -> None:
         "ingester-1",
         "ingester-2",
     } <= memory.keys()
-    assert total <= MOST_BYTES, message
+    assert total <= MAX_BYTES, message
 
 
 def test_the_supervisor_imports_no_numerical_library(cluster: Cluster) -> None:

@@ -21,7 +21,7 @@ from tests.integration.ring.conftest import Server, eventually
 pytestmark = pytest.mark.integration
 
 MIB = 1 << 20
-MOST_MESSAGES = 3
+MAX_MESSAGES = 3
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def memory(client: redis.Redis) -> RedisMemory:
 
 @pytest.fixture
 def publisher(client: redis.Redis, memory: RedisMemory) -> RedisPublisher:
-    return RedisPublisher(client, "phlare:acks:me", 600, MOST_MESSAGES, memory)
+    return RedisPublisher(client, "phlare:acks:me", 600, MAX_MESSAGES, memory)
 
 
 def batch(number: int = 0, hints: str = "", to: str = "ab") -> Batch:
@@ -97,14 +97,14 @@ def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(redis_publisher, "BACKLOG_CHECK_SECONDS", 0.0)
-    for number in range(MOST_MESSAGES + 1):
+    for number in range(MAX_MESSAGES + 1):
         assert publisher.publish(batch(number)) == {}
     client.delete(write_queue("b"))
     assert publisher.publish(batch(10)) == {"a": AckCode.BACKLOGGED}
-    assert depths(client) == {"a": MOST_MESSAGES + 2, "b": 1, "c": 0}, "it has the message all the same"
+    assert depths(client) == {"a": MAX_MESSAGES + 2, "b": 1, "c": 0}, "it has the message all the same"
     fill_to(client, memory, HINTS_BELOW + 0.05)
     assert publisher.publish(batch(11)) == {"a": AckCode.OVERLOADED}
-    assert depths(client)["a"] == MOST_MESSAGES + 2, "but not at the cost of the others"
+    assert depths(client)["a"] == MAX_MESSAGES + 2, "but not at the cost of the others"
     client.ltrim(write_queue("a"), 0, 0)
     assert publisher.publish(batch(12)) == {}
     assert depths(client)["a"] == 2

@@ -83,7 +83,7 @@ SECOND = (
 )
 RELEASES = {"1.4.0": FIRST, "1.5.0": SECOND}
 _REQUESTS = (("GET", "/books?n={}"), ("GET", "/books/{}"), ("GET", "/search?page={}"), ("POST", "/loans?member={}"))
-_LEAST_REQUESTS = 45
+_MIN_REQUESTS = 45
 _PAUSE_SECONDS = 0.1
 
 
@@ -115,7 +115,7 @@ def serve(url: str, folder: Path, release: str, seconds: float) -> Counter[tuple
 def _load(port: int, method: str, path: str, deadline: float) -> Counter[tuple[str, int]]:
     responses: Counter[tuple[str, int]] = Counter()
     for number in count():
-        if number >= _LEAST_REQUESTS and time.monotonic() > deadline:
+        if number >= _MIN_REQUESTS and time.monotonic() > deadline:
             break
         with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
             connection.request(method, path.format(number))

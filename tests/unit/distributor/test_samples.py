@@ -11,7 +11,7 @@ from ingest.distributor.batcher import PushWait, Write
 from ingest.distributor.ha_tracker import Replica
 from ingest.distributor.metric_series_cache import IdentifiedSeries, MetricSeriesCache
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
-from ingest.distributor.samples import MOST_EXEMPLARS_A_MINUTE
+from ingest.distributor.samples import MAX_EXEMPLARS_PER_MINUTE
 from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
 from ingest.distributor.types import Outcome, PushResult
 from ingest.metrics.remote_write import read_version_2
@@ -111,7 +111,7 @@ def test_exemplars_are_separate_series_and_limited_per_minute(ingesters: Scripte
         "up": [(NOW_MS, 1.0)],
     }
     assert [pushed("up", "t" * 200), pushed("", "t")] == [0, 0], "too long; of a series that is refused"
-    assert sum(pushed("up", str(number)) for number in range(MOST_EXEMPLARS_A_MINUTE)) == MOST_EXEMPLARS_A_MINUTE - 1
+    assert sum(pushed("up", str(number)) for number in range(MAX_EXEMPLARS_PER_MINUTE)) == MAX_EXEMPLARS_PER_MINUTE - 1
     clock[0] += 60 * 10**9
     assert pushed("up", "next") == 1
 

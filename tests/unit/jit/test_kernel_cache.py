@@ -50,8 +50,8 @@ def project(tmp_path, monkeypatch):
     """A project with a kernel that takes a constant from another file, and a file it has nothing to do with."""
     sources = tmp_path / "project"
     (sources / "ingest").mkdir(parents=True)
-    (sources / "ingest/sums_kernels.py").write_text("from ingest.limits import (\n    MOST,  # (of all)\n)\n")
-    (sources / "ingest/limits.py").write_text("MOST = 3\n")
+    (sources / "ingest/sums_kernels.py").write_text("from ingest.limits import (\n    MAX_ROWS,  # (of all)\n)\n")
+    (sources / "ingest/limits.py").write_text("MAX_ROWS = 3\n")
     (sources / "ingest/pages.py").write_text("")
     monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path / "cache"))
     use(monkeypatch, sources)

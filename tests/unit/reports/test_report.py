@@ -8,7 +8,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport, UnavailableError
 from ingest.releases.analysis.comparison import ComparisonVerdict
 from ingest.reports.document import Document
-from ingest.reports.report import MOST_COMPARED, MOST_DRAWN, Report
+from ingest.reports.report import MAX_COMPARED, MAX_DRAWN, Report
 from ingest.reports.report_document import report_document
 from ingest.reports.usage import Period, UsageReader
 from ingest.reports.wording import Style, visible
@@ -175,12 +175,12 @@ def test_one_service_has_its_functions_and_nothing_of_others() -> None:
 
 def test_largest_releases_are_compared_and_the_rest_are_counted() -> None:
     fortnight = Fortnight()
-    for number in range(MOST_COMPARED + 2):
+    for number in range(MAX_COMPARED + 2):
         fortnight.run(f"s{number}", range(6), version="1.4")
         fortnight.run(f"s{number}", range(6, 12), {**USUAL, "tax": 1.0 + number}, version="1.5")
     report = fortnight.run("all week", BOTH).report()
-    assert [one.of.usage.name for one in report.events] == [f"s{number}" for number in range(MOST_COMPARED + 1, 1, -1)]
-    assert sum(one.explanation.graphs is not None for one in report.events) == MOST_DRAWN
+    assert [one.of.usage.name for one in report.events] == [f"s{number}" for number in range(MAX_COMPARED + 1, 1, -1)]
+    assert sum(one.explanation.graphs is not None for one in report.events) == MAX_DRAWN
     assert written(report).warnings[0].startswith("2 more possible changes could not be compared.")
 
 

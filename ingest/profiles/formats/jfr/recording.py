@@ -42,7 +42,7 @@ _LOCATION_BYTES = 8
 #: name for many methods. In real recordings the names are smaller than the file.
 _MAX_NAMES_RATIO = 8
 _MAX_NS = (1 << 63) - 1
-_MOST_FLOAT_NS = float((1 << 63) - 1024)
+_MAX_FLOAT_NS = float((1 << 63) - 1024)
 #: Maximum number of settings per chunk that are read individually. A profiler writes them once, at its start.
 _MAX_SETTINGS = 10_000
 
@@ -142,7 +142,7 @@ def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
             threads.setdefault(one, len(threads)) for one in zip(keys.tolist(), _thread_names(chunk, keys), strict=True)
         ]
         since_ns = (ticks - header.start_ticks) * (NS_PER_SECOND / (header.ticks_per_second or NS_PER_SECOND))
-        time_ns = np.clip(since_ns + float(header.start_ns - chunks[0].start_ns), -_MOST_FLOAT_NS, _MOST_FLOAT_NS)
+        time_ns = np.clip(since_ns + float(header.start_ns - chunks[0].start_ns), -_MAX_FLOAT_NS, _MAX_FLOAT_NS)
         columns = kind, np.array(numbers, np.int64)[of_event], tables.stacks_of(chunk, np.ascontiguousarray(stack))
         parts.append(np.stack((*columns, np.rint(time_ns).astype(np.int64)), axis=1))
     rows, functions = np.concatenate(parts), list(tables.functions)
@@ -295,7 +295,7 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
     is_ticks = np.array([one.is_ticks for one in EVENT_TYPES])[kind]
     time_ns = np.rint(value * (NS_PER_SECOND / chunk.ticks_per_second))
     # Clipped values still fail the later overflow check.
-    return np.where(is_ticks, np.clip(time_ns, -_MOST_FLOAT_NS, _MOST_FLOAT_NS).astype(np.int64), value)
+    return np.where(is_ticks, np.clip(time_ns, -_MAX_FLOAT_NS, _MAX_FLOAT_NS).astype(np.int64), value)
 
 
 def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
@@ -309,8 +309,8 @@ def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
         return np.ones_like(value), value
     weight = weight_bits.astype(np.int32).view(np.float32).astype(np.float64)
     weight = np.where(is_sampled & np.isfinite(weight) & (weight >= 1), weight, 1)
-    total = np.clip(np.rint(value * weight), -_MOST_FLOAT_NS, _MOST_FLOAT_NS).astype(np.int64)
-    count = np.clip(np.rint(weight), 1, _MOST_FLOAT_NS).astype(np.int64)
+    total = np.clip(np.rint(value * weight), -_MAX_FLOAT_NS, _MAX_FLOAT_NS).astype(np.int64)
+    count = np.clip(np.rint(weight), 1, _MAX_FLOAT_NS).astype(np.int64)
     return count, np.where(is_sampled, total, value)
 
 

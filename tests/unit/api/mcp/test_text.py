@@ -5,12 +5,10 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.api.mcp.text import LEAST_BYTES, MOST_BYTES, TextBuilder, shown
+from ingest.api.mcp.text import MAX_BYTES, MIN_BYTES, TextBuilder, shown
 
 
-@given(
-    st.lists(st.text(max_size=300), max_size=60), st.integers(LEAST_BYTES, MOST_BYTES), st.text("/é%", max_size=2000)
-)
+@given(st.lists(st.text(max_size=300), max_size=60), st.integers(MIN_BYTES, MAX_BYTES), st.text("/é%", max_size=2000))
 def test_response_never_exceeds_the_requested_size(lines: list[str], max_bytes: int, link: str) -> None:
     report = TextBuilder(link)
     report.add(*map(shown, lines))
@@ -32,7 +30,7 @@ def test_overflow_is_cut_from_the_end_and_counted_and_the_link_stays() -> None:
 def test_response_that_fits_is_not_truncated() -> None:
     report = TextBuilder()
     report.add("one", "two")
-    assert report.text(LEAST_BYTES) == "one\ntwo"
+    assert report.text(MIN_BYTES) == "one\ntwo"
 
 
 def test_name_cannot_inject_lines_into_the_response() -> None:

@@ -111,7 +111,7 @@ def block(request: pytest.FixtureRequest, head: Head, tmp_path_factory: pytest.T
         return directory / ULID
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "merged, with totals":
-            patch.setattr(stack_totals, "LEAST_SAMPLES", 1)
+            patch.setattr(stack_totals, "MIN_SAMPLES", 1)
         [merged] = compact([Block.open(directory / ULID)], NS_PER_DAY, directory, ulids())
     return directory / merged.ulid
 

@@ -27,9 +27,9 @@ SMALL = replace(BOUNDS, rows=6, rows_read=9, nodes=40)
 def small_row_groups(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "ROW_GROUP_SAMPLES", 7)
     monkeypatch.setattr(writer, "APART_ROWS", 4)
-    monkeypatch.setattr(writer, "MOST_ROWS", 5)
-    monkeypatch.setattr(symbol_groups, "LEAST_ROWS", 3)
-    monkeypatch.setattr(symbol_groups, "LEAST_FUNCTIONS", 4)
+    monkeypatch.setattr(writer, "MAX_ROWS", 5)
+    monkeypatch.setattr(symbol_groups, "MIN_ROWS", 3)
+    monkeypatch.setattr(symbol_groups, "MIN_FUNCTIONS", 4)
 
 
 def group(number: int) -> Group:

@@ -25,9 +25,9 @@ STACKS = 12
 @pytest.fixture
 def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
     """Return a block whose services have stacks of their own below a common one, in more than one row group each."""
-    monkeypatch.setattr(symbol_groups, "LEAST_ROWS", 4)
-    monkeypatch.setattr(symbol_groups, "LEAST_FUNCTIONS", 4)
-    monkeypatch.setattr(writer, "MOST_ROWS", 5)
+    monkeypatch.setattr(symbol_groups, "MIN_ROWS", 4)
+    monkeypatch.setattr(symbol_groups, "MIN_FUNCTIONS", 4)
+    monkeypatch.setattr(writer, "MAX_ROWS", 5)
     groups = [
         Group(
             (Sample(plain("main", "run", f"{service}-{number}"), (number, 1)),),

@@ -32,7 +32,7 @@ def name_of(number: int) -> str:
 @pytest.fixture
 def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
     """Return a block of three services with two pods each and few stacks."""
-    monkeypatch.setattr(stack_totals, "LEAST_SAMPLES", 2)
+    monkeypatch.setattr(stack_totals, "MIN_SAMPLES", 2)
     groups = [
         Group(
             (Sample(plain("main", name_of(number)), (number, 1), span=number % 2),),
@@ -100,8 +100,8 @@ def test_wrong_totals_are_found_by_a_check(block: Block, monkeypatch: pytest.Mon
 def test_a_service_without_totals_is_read_beside_one_that_has_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stack_totals, "LEAST_SAMPLES", 10)
-    monkeypatch.setattr(symbol_groups, "LEAST_ROWS", 3)  # so that their stacks are in row groups of their own
+    monkeypatch.setattr(stack_totals, "MIN_SAMPLES", 10)
+    monkeypatch.setattr(symbol_groups, "MIN_ROWS", 3)  # so that their stacks are in row groups of their own
     groups = [
         Group(
             (Sample(plain("main", f"{service}{number % stacks}"), (number, 1)),),
