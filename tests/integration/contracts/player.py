@@ -79,7 +79,11 @@ class Player:
 
     def _request(self, step: Step) -> tuple[int, bytes]:
         """Send a request. Redirects are followed, because a page may move."""
-        request = urllib.request.Request(self.url + step.path, step.body, {"Content-Type": step.content_type})
+        body = step.body
+        if body and step.content_type == "application/json":
+            body = body.replace(b"$URL", self.url.encode())
+        headers = {"Content-Type": step.content_type}
+        request = urllib.request.Request(self.url + step.path, body, headers, method=step.method)
         try:
             response = _OPENER.open(request, timeout=_PATIENCE_SECONDS)
         except urllib.error.HTTPError as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from typing import Any
 
 from ingest.time_units import NS_PER_SECOND
 from tests.integration.contracts.player import HERE
@@ -22,6 +23,8 @@ FILES = {
 _RECENT = {"from": "now-30m", "until": "now+1m"}
 _STORED = '{service_name=~"shop|api"}'
 _SEARCH = '{service_name=~"shop|api",route=~".*search"}'
+_SHOP = '{service_name="shop"}'
+_VIEWS = ("profiles", "samples", "gauges", "stacks", "functions", "series", "blocks", "metrics", "histograms")
 
 
 def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
@@ -31,7 +34,7 @@ def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
     yield request("/api/v1/labels", whole)
     yield request("/api/v1/series", whole)
     yield request("/api/v1/series", {**whole, "query": _SEARCH, "labels": "pod"})
-    for label in ("route", "view", "thread", "lock", "pod", "version", "__profile_type__"):
+    for label in ("route", "method", "view", "outcome", "thread", "lock", "pod", "version", "__profile_type__"):
         yield request(f"/api/v1/labels/{label}/values", whole)
     for profile_type in profile_types:
         typed = {"profile_type": profile_type, **whole}
@@ -47,7 +50,7 @@ def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
     yield request("/api/v1/function", {**cpu, "function": "burn"})
     # Releases are cached, and a cached result has read no profiles.
     yield request("/api/v1/releases", {**cpu, "query": '{service_name="api"}'}, ignores=("profiles",))
-    yield request("/api/v1/calls", {**cpu, "query": '{service_name="shop"}'}, ignores=("profiles",))
+    yield request("/api/v1/calls", {**cpu, "query": _SHOP}, ignores=("profiles",))
     yield request("/api/v1/history", {**cpu, **compacted, "function": "burn", "group_by": "version"})
     yield request("/api/v1/costs", {"from": whole["from"], "until": whole["until"], "service": "api"})
     selection = _selection(times)
@@ -55,6 +58,31 @@ def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
     yield querier("SelectSeries", {**selection, "step": HOUR, "groupBy": ["route", "pod"]})
     yield querier("Diff", {"left": selection, "right": {**selection, "labelSelector": _SEARCH}})
     yield request("/prometheus/api/v1/query", {"query": "orders_total[7d]", "time": times.end})
+    yield from _calls(times)
+
+
+def _calls(times: Timetable) -> Iterator[Step]:
+    """Yield queries of the recorded site's calls. Its second release begins an hour into the hourly blocks."""
+    deployed = times.hourly_block + HOUR
+    shop = {"query": _SHOP, "profile_type": CPU, "from": deployed, "until": deployed + HOUR}
+    yield request("/api/v1/top", {**shop, "code": "own", "by_file": "true", "limit": 8})
+    yield request("/api/v1/flamegraph", {**shop, "code": "own"})
+    yield request("/api/v1/calls/denominator", shop, ignores=("profiles",))
+    sides = {"left_from": times.hourly_block, "left_until": deployed, "right_from": deployed, "right_until": times.end}
+    sides |= {"left_query": '{service_name="shop",release="1"}', "right_query": '{service_name="shop",release="2"}'}
+    # Each release repeats one upload, so its sampling noise looks significant. Only the handlers' figures are promised.
+    ignored = ("verdict", "sentence", "lines", "caveat", "why_unsure", "named", "findings", "cause", "profiles")
+    yield request("/api/v1/compare", {**sides, "profile_type": CPU}, output="superset", ignores=ignored)
+    for expression in (
+        'profile_call_duration_seconds{service_name="shop",quantile="0.95"}',
+        'profile_call_failure_ratio{service_name="shop"}',
+        f'profile_service_value{{service_name="api",profile_type="{CPU}"}}',
+        f'sum by (route) (profile_value{{service_name="api",profile_type="{CPU}"}})',
+    ):
+        yield request("/prometheus/api/v1/query", {"query": expression, "time": deployed + 180}, output="superset")
+    hour = {"service": "shop", "from": deployed, "until": deployed + HOUR}
+    yield request("/service", hour, output="any")
+    yield request("/endpoint", {**hour, "route": "/search", "method": "GET"}, output="any")
 
 
 def session(times: Timetable, uploads: list[Step], profile_types: list[str]) -> Iterator[Step]:
@@ -67,6 +95,8 @@ def session(times: Timetable, uploads: list[Step], profile_types: list[str]) -> 
         yield request("/api/v1/top", {**query, "from": times.uncompacted, "until": times.end})
     yield from _files()
     yield from _commands(times)
+    yield from _sql_views(times)
+    yield from _alerting()
     yield from _programs()
 
 
@@ -93,6 +123,7 @@ def _accepted_requests(times: Timetable) -> Iterator[Step]:
     for name in ("pprof", "speedscope", "svg", "html", "csv", "parquet", "dot"):
         yield request("/api/v1/export", {"format": name, "query": _SEARCH, "profile_type": CPU, **hour}, output="any")
     pages = "explore graph overview calls libraries report alerts diff upload inbox ring start status limits api/docs"
+    pages += " tokens"
     documents = "attention overview report inbox limits whoami ring status status/buildinfo alerts/groups receivers"
     for path in ("", "ready", "healthz", "metrics", *pages.split(), *(f"api/v1/{one}" for one in documents.split())):
         yield request(f"/{path}", output="any")
@@ -117,6 +148,7 @@ def _comparisons(start: int) -> Iterator[Step]:
             sides = f"""--head 'version="{version}"' --base 'version="base"' --service gate"""
             line = f"phlare compare {sides} --fail-if +2pp --from {start} --until {start + HOUR} --format json"
             yield command(line, mentions=tuple(f'"verdict": "{one}"' for one in ("equal", "slower", "load")))
+    yield command(f"{line} --method shares", mentions=('"verdict": "slower"',))
 
 
 def _files() -> Iterator[Step]:
@@ -154,11 +186,32 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield command("phlare top '{'", output="any", is_error=True)
     yield command("phlare top --no-such-option", output="any", is_error=True)
     yield command("phlareweb flush", output="any")
-    columns = "service_name, profile_type, labels['route'] AS route, count(*) AS n, sum(total_value)::BIGINT AS total"
-    yield command(f'phlare sql --json {stored} "SELECT {columns} FROM profiles GROUP BY ALL ORDER BY ALL"')
     yield command("phlareweb rules load rules.yaml --namespace ci", output="any")
     yield request("/prometheus/config/v1/rules/ci")
     yield command("phlareweb rules load empty.yaml --namespace ci", output="any")
+
+
+def _sql_views(times: Timetable) -> Iterator[Step]:
+    """Yield queries of the flushed data. The rows of ``series`` are left out, because 0.9.0's are wrong."""
+
+    def sql(query: str, **options: Any) -> Step:
+        stored = f"--from {times.daily_block} --until {times.uncompacted + HOUR}"
+        return command(f'phlare sql --json {stored} "{query} GROUP BY ALL ORDER BY ALL"', **options)
+
+    columns = "SELECT table_name, column_name, data_type FROM information_schema.columns"
+    yield sql(f"{columns} WHERE table_name IN {_VIEWS}", output="superset")
+    totals = "labels['route'] AS route, count(*) AS n, sum(total_value)::BIGINT AS total"
+    yield sql(f"SELECT service_name, profile_type, {totals} FROM profiles")
+    samples = "FROM samples JOIN stacks USING (block, stack_id) WHERE service_name = 'api'"
+    yield sql(f"SELECT labels['route'] AS route, span_id, functions, sum(value)::BIGINT AS total {samples}")
+
+
+def _alerting() -> Iterator[Step]:
+    yield rpc("/api/v1/receivers", {"name": "chat", "url": "$URL/hook"}, output="any")
+    yield request("/api/v1/receivers", mentions=('"chat"',))
+    yield request("/api/v1/receivers/chat", method="DELETE")
+    silence = {"labels": {"alertname": "Slow"}, "duration": "2h", "comment": "rollout"}
+    yield rpc("/api/v1/silences", silence, ignores=("id", "until_ms"))
 
 
 def _programs() -> Iterator[Step]:
@@ -176,11 +229,16 @@ def _programs() -> Iterator[Step]:
     yield from run("jobs", "phlare run -- python jobs.py --url x", OTEL_SERVICE_NAME="storefront")
     yield values("jobs", "task", "import-orders", profile_type=CPU)
     yield values("jobs", "lock", *(f'"jobs.py:{line}"' for line in ("19:lock", 21)))
-    yield from run("site", "phlare run --service site --memory -- python shop.py 2")
-    yield values("site", "route", profile_type=CPU)
-    yield values("site", "view", profile_type=CPU)
+    yield command("phlare run --release batch -- python batch.py")
+    yield values("batch", "step", '"read"', profile_type=CPU)
+    yield values("batch", "task", '"store"', '"finish"', profile_type="calls:.*")
+    yield values("batch", "task", '"store"', profile_type="call_failures:.*")
+    yield from run("site", "phlare run --service site --memory --sql -- python shop.py 2")
+    yield values("site", "method", '"GET"', '"POST"', profile_type="calls:.*")
+    yield values("site", "route", '"/cart/<int:number>"', '"/search"', profile_type=CPU)
+    yield values("site", "view", '"cart"', '"search"', profile_type=CPU)
     types = (CPU, "wall:wall:nanoseconds", "memory:inuse_space:bytes", "memory:alloc_space:bytes", '"calls:', '"sql:')
-    yield values("site", "__profile_type__", *types)
+    yield values("site", "__profile_type__", *types, '"call_durations:', '"call_failures:', "inuse_resident_space")
     site = {"query": '{service_name="site"}', **_RECENT}
     yield request("/api/v1/flamegraph", {**site, "profile_type": CPU}, mentions=('"burn"', '"cart"'), is_polled=True)
     yield request("/api/v1/calls", site, mentions=('"calls":15', '"calls":5'), is_polled=True)

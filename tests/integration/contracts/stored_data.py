@@ -54,7 +54,12 @@ def capture_uploads(player: Player, service: str, release: int) -> list[Step]:
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         options = f"--url http://127.0.0.1:{server.server_port} --service {service} --memory"
-        variables = {"PHLARE_AGENT_RELEASE": str(release), "PHLARE_AGENT_UPLOAD_SECONDS": "60"}
+        variables = {
+            "PHLARE_AGENT_RELEASE": str(release),
+            "PHLARE_AGENT_UPLOAD_SECONDS": "60",
+            "PHLARE_AGENT_SQL": "1",
+            "PHLARE_AGENT_SOURCE": "1",
+        }
         player.require(command(f"phlare run {options} -- python shop.py {release**2}", variables=variables))
         wait_for(lambda: bool(uploads), 60, "the profiler uploads")
         server.shutdown()

@@ -175,6 +175,12 @@ def _fields(schema: Any, components: Any, path: str = "", seen: tuple[str, ...] 
         yield f"field {path} {schema['type']}"
 
 
+def _body_facts(schema: Any, components: Any) -> Iterator[str]:
+    yield from _fields(schema, components)
+    named = components.get(schema.get("$ref", "").rpartition("/")[2], schema)
+    yield from (f"requires {name}" for name in named.get("required", ()))
+
+
 def _operations() -> Subjects:
     from drf_spectacular.settings import spectacular_settings
 
@@ -189,6 +195,8 @@ def _operations() -> Subjects:
                 if status.startswith("2") and (content := response.get("content", {}).get("application/json")):
                     facts += _fields(content["schema"], document["components"]["schemas"])
             yield f"{method.upper()} {path}", facts
+            if body := operation.get("requestBody", {}).get("content", {}).get("application/json"):
+                yield f"body of {method.upper()} {path}", _body_facts(body["schema"], document["components"]["schemas"])
 
 
 def main() -> None:

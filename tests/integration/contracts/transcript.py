@@ -22,7 +22,8 @@ class Step(msgspec.Struct, omit_defaults=True, kw_only=True):
 
     name: str
     path: str = ""
-    body: bytes | None = None  #: None for a GET request
+    body: bytes | None = None  #: in a JSON body, ``$URL`` stands for the server's URL
+    method: str | None = None  #: by default POST if there is a body, otherwise GET
     content_type: str = "application/octet-stream"
     command: tuple[str, ...] = ()  #: the first word is a program of the installation
     variables: dict[str, str] = {}

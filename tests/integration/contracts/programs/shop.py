@@ -1,4 +1,4 @@
-"""A Django site that serves 20 requests to itself. The argument is the number of queries of a cart."""
+"""A Django site that serves 22 requests to itself. The argument is the number of queries of a cart."""
 
 import sys
 import threading
@@ -31,11 +31,20 @@ def search(request):
     return HttpResponse()
 
 
-urlpatterns = [path("cart/<int:number>", cart, name="cart"), path("search", search, name="search")]
+def pay(request):
+    raise ConnectionError
+
+
+urlpatterns = [
+    path("cart/<int:number>", cart, name="cart"),
+    path("search", search, name="search"),
+    path("pay", pay, name="pay"),
+]
 database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
 settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], DATABASES={"default": database})
 application = get_wsgi_application()
-for number in range(20):
-    environ = {"PATH_INFO": f"/cart/{number}" if number % 4 else "/search"}
+requests = [("GET", f"/cart/{number}" if number % 4 else "/search") for number in range(20)]
+for method, url in [*requests, ("POST", "/pay"), ("POST", "/pay")]:
+    environ = {"REQUEST_METHOD": method, "PATH_INFO": url}
     setup_testing_defaults(environ)
     application(environ, lambda status, headers: print(status)).close()
