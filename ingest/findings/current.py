@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import urlencode
 
 from ingest.findings.findings import Finding, FindingKind, Sparkline
-from ingest.findings.thresholds import RECOVERED_MINUTES, REJECTED_MINUTES, REJECTED_SHARE
+from ingest.findings.thresholds import RECOVERED_MINUTES, REJECTED_MINUTES, REJECTED_SHARE, REJECTION_MISSED_INTERVALS
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.operations.health_status import HealthState, HealthStatus
@@ -16,8 +16,6 @@ from ingest.profiles.labels.labels import SERIES_IS
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_HOURS: Final = 24
-#: The next rejection is overdue after this many times the mean interval between the earlier rejections.
-_MISSED_INTERVALS: Final = 3
 _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
 
@@ -71,7 +69,7 @@ def _is_ongoing(row: Row, taken_ms: int, now_ms: int) -> bool:
     """
     last_ms, recovered_ms = row.document["at_ms"], RECOVERED_MINUTES * MS_PER_MINUTE
     interval_ms = (last_ms - row.first_ms) / max(1, row.count - 1)
-    overdue_ms = min(max(recovered_ms, _MISSED_INTERVALS * interval_ms), REJECTED_MINUTES * MS_PER_MINUTE)
+    overdue_ms = min(max(recovered_ms, REJECTION_MISSED_INTERVALS * interval_ms), REJECTED_MINUTES * MS_PER_MINUTE)
     return bool(taken_ms - last_ms < recovered_ms and now_ms - last_ms < overdue_ms)
 
 

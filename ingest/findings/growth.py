@@ -20,11 +20,16 @@ import numpy as np
 from ingest.findings.shapes import F64, Rise, ongoing_rise
 from ingest.findings.thresholds import (
     GROWTH_MINUTES,
+    MAX_LOAD_CORRELATION,
+    MAX_RISE_FRACTION,
+    MEMORY_WARM_UP_FRACTION,
     MIN_CORES,
     MIN_FAST_GROWTH,
     MIN_FAST_GROWTH_BYTES,
     MIN_GROWN_BYTES,
     MIN_GROWTH,
+    MIN_HOURLY_GROWTH,
+    MIN_RISE_FRACTION,
     SLOW_GROWTH_HOURS,
 )
 from ingest.profiles.stacks.columns import I64
@@ -38,18 +43,8 @@ _BLOCKS: Final = 24
 _MIN_BLOCKS: Final = 6
 #: Each window is this fraction of the previous window.
 _WINDOW_RATIO: Final = 0.6
-#: The minimum and maximum fraction of a window that a rise takes up. The maximum does not apply to the longest window,
-#: which is the whole series.
-_MIN_PART, _MAX_PART = 0.3, 0.8
-#: The fraction of a series that may be a warm-up.
-_WARM_UP: Final = 0.2
 #: A series of this duration is long enough to reveal a daily cycle.
 _CYCLE_MS: Final = 22 * MS_PER_HOUR
-#: In a series shorter than ``_CYCLE_MS``, the regression is not trusted to separate a rise from the load if their
-#: correlation exceeds this value.
-_MAX_CORRELATION: Final = 0.5
-#: Without CPU profiles, a series shorter than ``_CYCLE_MS`` must double, or grow by this fraction per hour.
-_FASTER_THAN_CYCLE: Final = 0.25
 
 
 class Growth(NamedTuple):
@@ -165,7 +160,7 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
     part = (times_ms[-1] - times_ms[rise.start]) / (times_ms[-1] - times_ms[0])
     growth = window.growth(rise)
     least = _least_growth(levels[rise.start], growth.length_ms)
-    if not _MIN_PART <= part <= (1 if window.is_whole else _MAX_PART):
+    if not MIN_RISE_FRACTION <= part <= (1 if window.is_whole else MAX_RISE_FRACTION):
         return None
     # The finding quotes the measured growth, which includes jumps and the effect of load.
     if rise.added < max(least, growth.added / 4) or growth.added < least / 2:
@@ -173,10 +168,10 @@ def _growth_in(series: StepSeries, length_ms: int, load: Load) -> Growth | None:
     if length_ms >= _CYCLE_MS and growth.length_ms >= _CYCLE_MS * 2 / 3:
         return growth
     # The series may begin with the start of the process, so the rise must also be visible without the warm-up.
-    warm = round(len(levels) * _WARM_UP)
+    warm = round(len(levels) * MEMORY_WARM_UP_FRACTION)
     if rise.start < warm:
         later = window.rise(cores, warm)
-        if later is None or later.added < (1 - _WARM_UP) * _least_growth(levels[warm], growth.length_ms):
+        if later is None or later.added < (1 - MEMORY_WARM_UP_FRACTION) * _least_growth(levels[warm], growth.length_ms):
             return None
     return growth if _is_new_high(window, rise, min(rise.added, growth.added), cores) else None
 
@@ -198,8 +193,8 @@ def _is_new_high(window: _Window, rise: Rise, added: float, cores: F64 | None) -
     peak, top = high_level(series.values[:split]), series.values[window.bounds[-3] :].max()
     if cores is None and series.last_ms - series.first_ms < _CYCLE_MS:
         hours = (series.last_ms - series.times_ms[split]) / MS_PER_HOUR
-        peak += before * min(1, _FASTER_THAN_CYCLE * hours)
-    elif cores is not None and rise.load_correlation > _MAX_CORRELATION:
+        peak += before * min(1, MIN_HOURLY_GROWTH * hours)
+    elif cores is not None and rise.load_correlation > MAX_LOAD_CORRELATION:
         # Memory that follows the load grows at most in proportion to the load.
         earlier, later = (np.quantile(part, 0.9) for part in np.split(cores, [split]))
         if window.levels[-1] < before * later / earlier + added / 8:

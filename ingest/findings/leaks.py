@@ -11,17 +11,24 @@ import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Final
 
 import numpy as np
 
 from ingest.findings.growth import Growth, high_level, lifelong_growth, steady_growth
 from ingest.findings.shapes import F64
 from ingest.findings.thresholds import (
+    BUILD_UP_BYTES,
+    BUILD_UP_MS,
+    DOWNTIME_INTERVALS,
+    DROP_JITTER_FACTOR,
     GROWTH_MINUTES,
+    MAX_PROCESS_GAP_MS,
+    MIN_BUILD_UP_MS,
     MIN_GROWN_BYTES,
     MIN_GROWTH,
+    MIN_LOOP_RUN_MS,
     SLOW_GROWTH_HOURS,
+    TREND_ERRORS,
     WARM_UP_BYTES,
 )
 from ingest.profiles.processes import host_of
@@ -31,24 +38,6 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Like :data:`~ingest.findings.growth.Load`, for the process with the given labels.
 ProcessLoad = Callable[[Labels, I64], F64 | None]
-
-#: The longest gap after which a process still counts as running, or as the successor of another process. The gap may be
-#: two profile intervals if that is longer.
-_GAP_MS: Final = 25 * MS_PER_MINUTE
-#: The shortest run that can be part of a restart loop.
-_SHORTEST_RUN_MS: Final = 10 * MS_PER_MINUTE
-#: A drop counts as a restart if the relative growth before it, times its duration, reaches this value: 100 % in three
-#: hours, or 300 % in one. A garbage collector does not wait that long.
-_BUILD_UP_MS: Final = 3 * MS_PER_HOUR
-_SHORTEST_BUILD_UP_MS: Final = MS_PER_HOUR // 2
-#: A drop also counts as a restart if memory had both doubled and grown by this many bytes.
-_BUILD_UP_BYTES: Final = 512 << 20
-#: A drop also counts as a restart if profiles are missing at that time for this many of their usual intervals.
-_DOWNTIME_INTERVALS: Final = 3
-#: A drop must be at least this many times the median difference between adjacent points.
-_TIMES_JITTER: Final = 5
-#: Number of standard errors that make the trend after a restart significant.
-_TIMES_TREND_ERROR: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,18 +60,18 @@ class _Run:
     @cached_property
     def gap_ms(self) -> int:
         """The longest gap between points that still counts as normal, within this run or before its successor."""
-        return max(_GAP_MS, 2 * min(np.diff(self.series.times_ms[-3:]).tolist(), default=0))
+        return max(MAX_PROCESS_GAP_MS, 2 * min(np.diff(self.series.times_ms[-3:]).tolist(), default=0))
 
     @cached_property
     def growth(self) -> Growth | None:
         """The growth up to the restart that ended the run, assuming constant load."""
         is_doubtful = self.ends_in_drop and not self.has_downtime
-        if self.series.last_ms - self.series.first_ms < (_SHORTEST_BUILD_UP_MS if is_doubtful else _SHORTEST_RUN_MS):
+        if self.series.last_ms - self.series.first_ms < (MIN_BUILD_UP_MS if is_doubtful else MIN_LOOP_RUN_MS):
             return None
         found = lifelong_growth(self.series, lambda times_ms: np.ones(len(times_ms)))
-        if found is None or not is_doubtful or found.added >= max(found.before, _BUILD_UP_BYTES):
+        if found is None or not is_doubtful or found.added >= max(found.before, BUILD_UP_BYTES):
             return found
-        return found if found.added * found.length_ms >= _BUILD_UP_MS * found.before else None
+        return found if found.added * found.length_ms >= BUILD_UP_MS * found.before else None
 
 
 def find_leaks(processes: Sequence[StepSeries], load: ProcessLoad, now_ms: int) -> Iterator[Leak]:
@@ -121,7 +110,7 @@ class _Restarts:
         """
         own = run.series
         # In a rolling restart, the old process ends after the new one has started.
-        first, end = self.ends_ms.searchsorted((own.first_ms - run.gap_ms, own.first_ms + _GAP_MS + 1))
+        first, end = self.ends_ms.searchsorted((own.first_ms - run.gap_ms, own.first_ms + MAX_PROCESS_GAP_MS + 1))
         near = [
             one
             for one in self.runs[first:end]
@@ -146,7 +135,7 @@ def _runs(process: StepSeries) -> list[_Run]:
     # of both runs.
     padded = np.concatenate((values, values[-1:], values[-1:]))
     before, after = np.minimum(padded[:-4], padded[1:-3]), np.maximum(padded[3:-1], padded[4:])
-    least = max(MIN_GROWN_BYTES, _TIMES_JITTER * float(np.median(np.abs(np.diff(values)))))
+    least = max(MIN_GROWN_BYTES, DROP_JITTER_FACTOR * float(np.median(np.abs(np.diff(values)))))
     is_drop = before - after >= np.maximum(least, MIN_GROWTH * after)
     found, start = [], 0
     # Adjacent positions detect the same drop. A run ends at its last high point, and the next starts at a low one.
@@ -158,7 +147,7 @@ def _runs(process: StepSeries) -> list[_Run]:
         low = first + 2 + fall + int(fall + 2 < len(around) and around[fall + 1] - around[fall + 2] > margin)
         if high > start:
             intervals_ms = np.diff(times_ms[high - 1 : low + 1])
-            has_downtime = bool(intervals_ms[1:].max() >= _DOWNTIME_INTERVALS * intervals_ms[0])
+            has_downtime = bool(intervals_ms[1:].max() >= DOWNTIME_INTERVALS * intervals_ms[0])
             found.append(_Run(process.part(start, high + 1), bool(start), True, has_downtime))
             start = low
     return [*found, _Run(process.part(start), bool(start))]
@@ -179,8 +168,8 @@ def _across_restarts(process: StepSeries, run: _Run, restarts: _Restarts, load: 
         return None
     slope, error = _recent_trend(run.series)
     half_rate = growth.added / growth.length_ms / 2
-    has_stopped = slope + _TIMES_TREND_ERROR * error < half_rate
-    grows_again = slope > max(half_rate + error, _TIMES_TREND_ERROR * error)
+    has_stopped = slope + TREND_ERRORS * error < half_rate
+    grows_again = slope > max(half_rate + error, TREND_ERRORS * error)
     is_warm = run.series.last_ms - run.series.first_ms >= max(GROWTH_MINUTES * MS_PER_MINUTE, growth.length_ms / 10)
     if has_stopped or not (len(earlier) > 1 or (grows_again and is_warm)):
         return None
@@ -213,7 +202,7 @@ def _within(process: StepSeries, processes: Sequence[StepSeries], load: ProcessL
     if is_from_start and growth.length_ms < SLOW_GROWTH_HOURS * MS_PER_HOUR and growth.added < WARM_UP_BYTES:
         return None
     # Growing to the level that older processes had is a warm-up too.
-    older = [one for one in processes if one.first_ms < process.first_ms - _GAP_MS]
+    older = [one for one in processes if one.first_ms < process.first_ms - MAX_PROCESS_GAP_MS]
     levels = [high_level(one.values[: one.times_ms.searchsorted(process.first_ms)]) for one in older]
     if is_from_start and levels and growth.after - growth.added / 3 < statistics.median(levels):
         return None

@@ -12,7 +12,15 @@ import numpy as np
 from ingest.findings.findings import Finding, FindingKind, Sparkline, difference, explore
 from ingest.findings.hours import HourlyProfiles, Hours, drawn
 from ingest.findings.releases import slower
-from ingest.findings.thresholds import CLEAR_HOURS, MIN_CORES, MIN_POINTS, MIN_WEEKS, MORE_THAN_USUAL, WEEKS
+from ingest.findings.thresholds import (
+    CLEAR_HOURS,
+    MIN_CORES,
+    MIN_POINTS,
+    MIN_WEEKS,
+    MORE_THAN_USUAL,
+    SIMILAR_HOURS_FACTOR,
+    WEEKS,
+)
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
@@ -24,8 +32,6 @@ HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24
 #: Converts a median absolute deviation to the standard deviation of normally distributed noise.
 _DEVIATION: Final = 1.4826
-#: Two windows are similar if their numbers of busy hours differ by at most this factor.
-_SIMILAR: Final = 1.5
 #: Maximum number of services whose full history is read per check. The services furthest above their usual CPU usage
 #: are chosen.
 _MAX_READ: Final = 50
@@ -66,7 +72,7 @@ def unusual(cores: Hours) -> UnusualLoad | None:
             continue
         # A window whose load is concentrated in a few hours is noisier, so it is compared only with similar windows.
         busy_hours = of_window.sum(axis=1) ** 2 / (of_window**2).sum(axis=1)
-        earlier = increases[:-1, busy_hours <= _SIMILAR * busy_hours[-1]]
+        earlier = increases[:-1, busy_hours <= SIMILAR_HOURS_FACTOR * busy_hours[-1]]
         earlier = earlier[~np.isnan(earlier)]
         # Correct the spread: each earlier week contributes to its own baseline, and the baseline is itself an estimate.
         spread = (

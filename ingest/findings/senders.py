@@ -12,19 +12,15 @@ import numpy as np
 
 from ingest.findings.findings import Finding, FindingKind, Sparkline
 from ingest.findings.hours import Hours, drawn
-from ingest.findings.thresholds import SENT_HOURS, STOPPED_HOURS
+from ingest.findings.thresholds import SENT_HOURS, START_TOLERANCE_HOURS, STOP_TOLERANCE_HOURS, STOPPED_HOURS
 from ingest.time_units import MS_PER_HOUR
 
 #: If more services than this stop in the same hour, they share one finding, since the cause is probably the same.
 _MAX_ALONE: Final = 3
 _HOURS_OF_DAY: Final = 24
 _DAYS_OF_WEEK: Final = 7
-#: Tolerances in hours: regular downtime may begin this much earlier or later than on another day, and may end this
-#: much later.
-_STOP_TOLERANCE: Final = 2
-_START_TOLERANCE: Final = 1
 #: Hours of history that are needed to recognize a weekly pause.
-HISTORY_HOURS: Final = _DAYS_OF_WEEK * _HOURS_OF_DAY + STOPPED_HOURS + _STOP_TOLERANCE + 1
+HISTORY_HOURS: Final = _DAYS_OF_WEEK * _HOURS_OF_DAY + STOPPED_HOURS + STOP_TOLERANCE_HOURS + 1
 
 
 def hours_since_stopped(sent: Hours) -> int:
@@ -56,7 +52,7 @@ def is_usual_pause(cores: Hours, silent_hours: int) -> bool:
     matches = set()
     for days in range(1, _DAYS_OF_WEEK + 1):
         now = len(cores) - days * _HOURS_OF_DAY
-        if ((abs(starts - (now - silent_hours)) <= _STOP_TOLERANCE) & (ends >= now - _START_TOLERANCE)).any():
+        if ((abs(starts - (now - silent_hours)) <= STOP_TOLERANCE_HOURS) & (ends >= now - START_TOLERANCE_HOURS)).any():
             matches.add(days)
     return len(matches) > 1 or bool(matches & {1, _DAYS_OF_WEEK})
 

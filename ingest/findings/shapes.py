@@ -15,24 +15,20 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
-from ingest.findings.thresholds import TIMES_ERROR
+from ingest.findings.thresholds import (
+    BOUNDED_SHAPE_PENALTY,
+    DRIFT_FRACTION,
+    JUMP_JITTER_FACTOR,
+    MAX_JUMPS,
+    MIN_NOISE_FRACTION,
+    PLATEAU_FRACTION,
+    TIMES_ERROR,
+)
 
 F64 = NDArray[np.float64]
 
-#: A ramp has ended if its plateau takes this fraction of the time since the ramp began.
-_PLATEAU: Final = 0.2
 #: Durations of the exponential shapes, in time constants. After two time constants, 86 % of the rise is complete.
 _TIME_CONSTANTS: Final = (2.0, 3.0, 5.0, 8.0)
-#: A bounded shape has more parameters than a leak, so it must lower the squared error by this many noise variances.
-_PENALTY: Final = 6.0
-#: An additional margin for slow drift, which healthy processes have too, as a fraction of the mean level.
-_DRIFT: Final = 0.004
-#: The number of jumps that count as single events. More of them may be a leak that grows in steps.
-_MAX_JUMPS: Final = 2
-#: A jump is at least this many times the median second difference of the levels.
-_TIMES_JITTER: Final = 4.0
-#: Noise floor, as a fraction of the mean level.
-_MIN_NOISE: Final = 1e-3
 #: Parameters of a leak: the constant, the start, the size and the memory per core.
 _PARAMETERS: Final = 4
 
@@ -59,11 +55,11 @@ def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
         leaks = np.concatenate((by_time, _rises(work)))
     errors, sizes = _fit(leaks, values, load)
     best = int(errors.argmin())
-    variance = errors[best] / (len(times) - _PARAMETERS) + (_MIN_NOISE * levels.mean()) ** 2
+    variance = errors[best] / (len(times) - _PARAMETERS) + (MIN_NOISE_FRACTION * levels.mean()) ** 2
     error_without_rise = _fit(np.zeros((1, len(times))), values, load)[0][0]
     if error_without_rise - errors[best] < TIMES_ERROR**2 * variance:
         return None
-    margin = _PENALTY * variance + len(times) * (_DRIFT * levels.mean()) ** 2
+    margin = BOUNDED_SHAPE_PENALTY * variance + len(times) * (DRIFT_FRACTION * levels.mean()) ** 2
     if _fit(_bounded(by_time), values, load)[0].min() + margin < errors[best]:
         return None
     correlation = float(np.corrcoef(leaks[best], load)[0, 1]) if np.ptp(load) else 0.0
@@ -81,7 +77,7 @@ def _rises(clock: F64) -> F64:
 
 def _bounded(leaks: F64) -> F64:
     """Return the bounded shapes that begin at the same times as the shapes in ``leaks``."""
-    starts, ends = np.nonzero((leaks > 0) & (leaks <= 1 - _PLATEAU))
+    starts, ends = np.nonzero((leaks > 0) & (leaks <= 1 - PLATEAU_FRACTION))
     ramps = np.minimum(leaks[starts] / leaks[starts, ends, None], 1)
     return np.concatenate((ramps, *(1 - np.exp(-count * leaks) for count in _TIME_CONSTANTS)))
 
@@ -116,8 +112,8 @@ def _without_jumps(times: F64, levels: F64) -> F64:
     lengths, changes = np.diff(times), np.diff(levels)
     trend = np.median(sliding_window_view(np.pad(changes / lengths, 3, "reflect"), 7), axis=1)
     excess = changes - trend * lengths
-    least = _TIMES_JITTER * np.median(np.abs(np.diff(changes)))
-    for _ in range(_MAX_JUMPS):
+    least = JUMP_JITTER_FACTOR * np.median(np.abs(np.diff(changes)))
+    for _ in range(MAX_JUMPS):
         at = int(excess.argmax())
         # The level that contains a jump lies between the old and the new level. A spike has no net effect.
         around = slice(max(at - 1, 0), at + 2)

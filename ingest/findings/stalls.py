@@ -11,7 +11,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
-from ingest.findings.thresholds import MIN_STALLED, MIN_STALLS, RECOVERED_MINUTES, STALL_MINUTES
+from ingest.findings.thresholds import (
+    MIN_RUNTIME_STALL_FRACTION,
+    MIN_STALL_STEPS,
+    MIN_STALLED,
+    MIN_STALLS,
+    RECOVERED_MINUTES,
+    STALL_MINUTES,
+)
 from ingest.profiles.calls import CALL_LABELS, STALL_TIME, STALLS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
@@ -33,8 +40,6 @@ _STEPS: Final = STALL_MINUTES * MS_PER_MINUTE // _STEP_MS
 #: ``_GAP_STEPS`` steps in its profiles.
 _START_STEPS: Final = 2
 _GAP_STEPS: Final = 10
-#: Stalls must occur in at least this many steps.
-_MIN_STEPS: Final = 3
 #: The fraction of time spent in stalls is computed over at least this many steps.
 _MIN_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
@@ -42,8 +47,6 @@ _CHART_STEPS: Final = 4
 _MAX_HANDLERS: Final = 3
 #: Leaf frames of stalls that the running code did not cause, with their names in a message.
 _RUNTIME_CAUSES: Final = {"[garbage collection]": "Garbage collection", "[waiting for the GIL]": "Waiting for the GIL"}
-#: A cause in ``_RUNTIME_CAUSES`` is mentioned only if it accounts for at least this fraction of the stalled time.
-_MIN_MENTIONED: Final = 0.1
 
 
 class _Release(NamedTuple):
@@ -75,7 +78,7 @@ class _Stalls:
     def is_recurring(self) -> bool:
         """Whether the stalls are frequent enough for a finding, and have not stopped."""
         steps = np.flatnonzero(self.count)
-        if len(steps) < _MIN_STEPS or self.count.sum() < MIN_STALLS:
+        if len(steps) < MIN_STALL_STEPS or self.count.sum() < MIN_STALLS:
             return False
         usual_pause = np.diff(steps).max()
         has_stopped = _STEPS - steps[-1] > max(RECOVERED_MINUTES * MS_PER_MINUTE // _STEP_MS, 2 * usual_pause)
@@ -192,7 +195,7 @@ class StallCheck:
         sentences = [
             f" {_RUNTIME_CAUSES[name]} causes {_percent(own, total)} of the stalled time."
             for name, own in runtime.items()
-            if own >= _MIN_MENTIONED * total
+            if own >= MIN_RUNTIME_STALL_FRACTION * total
         ]
         if 2 * sum(runtime.values()) >= total:
             return "".join(sentences), None, None

@@ -1,8 +1,10 @@
-"""Thresholds for all findings. ``docs/reference/attention.md`` explains them."""
+"""The thresholds of findings, each with its unit and reason. ``docs/reference/attention.md`` has the main ones."""
 
 from __future__ import annotations
 
 from typing import Final
+
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Number of earlier weeks in the load baseline, and how many of them must have data for an hour of the week.
 WEEKS: Final = 4
@@ -12,6 +14,8 @@ CLEAR_HOURS: Final = {12: 4.0, 24: 3.0}
 #: Minimum load increase, as a fraction of the usual load and in cores.
 MORE_THAN_USUAL: Final = 0.2
 MIN_CORES: Final = 0.05
+#: Two windows are compared only if their numbers of busy hours differ by at most this factor.
+SIMILAR_HOURS_FACTOR: Final = 1.5
 
 #: The longest and the shortest period in which memory growth is looked for.
 GROWTH_HOURS: Final = 27
@@ -26,11 +30,54 @@ MIN_GROWN_BYTES: Final = 8 << 20
 MIN_FAST_GROWTH: Final = 0.15
 MIN_FAST_GROWTH_BYTES: Final = 64 << 20
 WARM_UP_BYTES: Final = 256 << 20
+#: The fraction of a series that may be a warm-up, in which caches fill.
+MEMORY_WARM_UP_FRACTION: Final = 0.2
+#: The fraction of a window that a rise takes up. The maximum does not apply to the window of the whole series.
+MIN_RISE_FRACTION: Final = 0.3
+MAX_RISE_FRACTION: Final = 0.8
+#: In a series too short for a daily cycle, regression cannot separate a rise from the load above this correlation.
+MAX_LOAD_CORRELATION: Final = 0.5
+#: Without CPU profiles, such a series must double or grow by this fraction per hour, faster than a daily cycle does.
+MIN_HOURLY_GROWTH: Final = 0.25
+
+#: A ramp has ended if its plateau takes this fraction of the time since the ramp began.
+PLATEAU_FRACTION: Final = 0.2
+#: A bounded shape has more parameters than a leak, so it must lower the squared error by this many noise variances.
+BOUNDED_SHAPE_PENALTY: Final = 6.0
+#: An additional margin for slow drift, which healthy processes have too, and the noise floor, as fractions of the mean.
+DRIFT_FRACTION: Final = 0.004
+MIN_NOISE_FRACTION: Final = 1e-3
+#: The number of jumps that count as single events. More of them may be a leak that grows in steps.
+MAX_JUMPS: Final = 2
+#: A jump is at least this many times the median second difference of the levels.
+JUMP_JITTER_FACTOR: Final = 4.0
+
+#: The longest gap after which a process still counts as running, or as the successor of another process. The gap may be
+#: two profile intervals if that is longer.
+MAX_PROCESS_GAP_MS: Final = 25 * MS_PER_MINUTE
+#: The shortest run that can be part of a restart loop.
+MIN_LOOP_RUN_MS: Final = 10 * MS_PER_MINUTE
+#: A drop counts as a restart if the relative growth before it, times its duration, reaches this value: 100 % in three
+#: hours, or 300 % in one. A garbage collector does not wait that long.
+BUILD_UP_MS: Final = 3 * MS_PER_HOUR
+MIN_BUILD_UP_MS: Final = MS_PER_HOUR // 2
+#: A drop also counts as a restart if memory had both doubled and grown by this many bytes.
+BUILD_UP_BYTES: Final = 512 << 20
+#: A drop also counts as a restart if profiles are missing at that time for this many of their usual intervals.
+DOWNTIME_INTERVALS: Final = 3
+#: A drop must be at least this many times the median difference between adjacent points.
+DROP_JITTER_FACTOR: Final = 5
+#: Number of standard errors that make the trend after a restart significant.
+TREND_ERRORS: Final = 3
 
 #: The period in which event-loop stalls are counted, their minimum number, and their minimum fraction of the time.
 STALL_MINUTES: Final = 60
 MIN_STALLS: Final = 5
 MIN_STALLED: Final = 0.001
+#: Stalls must occur in at least this many steps, so that a single pause is no finding.
+MIN_STALL_STEPS: Final = 3
+#: Garbage collection or the GIL is mentioned only if it accounts for this fraction of the stalled time.
+MIN_RUNTIME_STALL_FRACTION: Final = 0.1
 
 #: Ages at which a release is first and last compared with its predecessor. In between, it is compared again whenever
 #: its number of profiles has doubled.
@@ -42,9 +89,14 @@ MIN_POINTS: Final = 2.0
 #: For how many consecutive hours a service must have sent profiles, and for how many hours its silence is reported.
 SENT_HOURS: Final = 12
 STOPPED_HOURS: Final = 36
+#: Regular downtime may begin this much earlier or later than on another day, and may end this much later.
+STOP_TOLERANCE_HOURS: Final = 2
+START_TOLERANCE_HOURS: Final = 1
 #: Minimum fraction of a sender's profiles that are rejected, and how long the finding stays after the last rejection.
 REJECTED_SHARE: Final = 0.01
 REJECTED_MINUTES: Final = 60
+#: The next rejection is overdue after this many times the mean interval between the earlier rejections.
+REJECTION_MISSED_INTERVALS: Final = 3
 #: A problem counts as fixed if profiles arrive this long after the last rejection or stall.
 RECOVERED_MINUTES: Final = 10
 

@@ -15,7 +15,7 @@ from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
-from ingest.releases.analysis.shared_tree import ABSENT
+from ingest.releases.analysis.thresholds import ABSENT_SHARE
 from ingest.releases.comparer import Comparer
 
 #: Smallest change in share that is reported.
@@ -87,7 +87,7 @@ class Explanation:
 
 def _odds(share: float) -> float:
     """Return the odds of a share, which is ``share / (1 - share)``."""
-    return max(share, ABSENT) / max(1 - share, ABSENT)
+    return max(share, ABSENT_SHARE) / max(1 - share, ABSENT_SHARE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import compress
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,14 +12,10 @@ from numpy.typing import NDArray
 from ingest.profiles.durations import DurationHistogram
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.permutation_test import F64, Ratios, merged_rows
-from ingest.releases.analysis.significance import MIN_STEPS, Observed
+from ingest.releases.analysis.significance import Observed
+from ingest.releases.analysis.thresholds import MIN_STEPS, WARM_UP_FACTOR, WARM_UP_NS
 
 Mask = NDArray[np.bool_]
-
-#: A handler's first step is a warm-up if its calls need this many times the CPU time of the later calls, and if the
-#: excess is at least ``_WARM_UP_NS``, which is more than sampling can explain.
-_WARM_UP_FACTOR: Final = 2.0
-_WARM_UP_NS: Final = 50e6
 
 
 class CallTotals(NamedTuple):
@@ -112,7 +108,7 @@ class CallSide(NamedTuple):
         calls, cpu_ns = self.steps.calls, self.steps.cpu_ns
         is_first = np.cumsum(calls, axis=0) == calls
         usual_ns = Ratios(cpu_ns * ~is_first, calls * ~is_first).overall * (calls * is_first).sum(axis=0)
-        is_dearer = (cpu_ns * is_first).sum(axis=0) > np.maximum(_WARM_UP_FACTOR * usual_ns, usual_ns + _WARM_UP_NS)
+        is_dearer = (cpu_ns * is_first).sum(axis=0) > np.maximum(WARM_UP_FACTOR * usual_ns, usual_ns + WARM_UP_NS)
         is_dropped = is_first & is_dearer & ((calls > 0).sum(axis=0) > MIN_STEPS)
         steps = CallTotals(*(one * ~is_dropped for one in self.steps))
         return self._replace(steps=steps, whole_queries=self.mean(Measure.QUERIES))

@@ -10,24 +10,21 @@ When one function grows, its callers grow too. A function that has grown at equa
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ingest.releases.analysis.equal_load import EqualLoad
 from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.shared_tree import ABSENT, ONE_PART, SharedTree
-
-#: Changes below this fraction of the largest are not reported as causes, because the workload always varies slightly.
-_MINOR: Final = 0.2
-#: A function must account for this fraction of a growth to be its cause.
-_MOSTLY: Final = 0.5
-#: A function counts as called more often if its parts deviate from even growth by less than this fraction of the
-#: growth.
-_EVENLY: Final = 0.25
-#: Work counts as replaced if less than this fraction of it is left.
-_REPLACED: Final = 0.25
+from ingest.releases.analysis.shared_tree import SharedTree
+from ingest.releases.analysis.thresholds import (
+    ABSENT_SHARE,
+    EVEN_GROWTH_FRACTION,
+    MIN_CAUSE_FRACTION,
+    MINOR_CAUSE_FRACTION,
+    PASS_THROUGH_FRACTION,
+    REPLACED_FRACTION,
+)
 
 
 def causes(
@@ -39,7 +36,7 @@ def causes(
     """
     before, after = load.totals
     is_candidate = np.array([name in grown or name in shrunk for name in tree.names], np.bool_)
-    least = _MINOR * float(np.abs(tree.of_functions(after - before))[is_candidate].max(initial=0.0))
+    least = MINOR_CAUSE_FRACTION * float(np.abs(tree.of_functions(after - before))[is_candidate].max(initial=0.0))
     return (
         _grown(tree, (before, after), _new(tree, 0), grown, max(smallest_change, least)),
         _grown(tree, (after, before), _new(tree, 1), shrunk, max(smallest_change * load.scale, least)),
@@ -58,8 +55,8 @@ def is_relocated(tree: SharedTree, function: int, side: int) -> bool:
     callers = np.unique(callers)
     callees = np.flatnonzero(np.isin(tree.parents, callers))
     here, there = (np.append(tree.totals[at, callees], tree.own(tree.totals[at])[callers]) for at in (side, 1 - side))
-    replaced = (there - here)[here < _REPLACED * there].sum()
-    return bool(replaced >= _MOSTLY * tree.totals[side, is_mine].sum())
+    replaced = (there - here)[here < REPLACED_FRACTION * there].sum()
+    return bool(replaced >= MIN_CAUSE_FRACTION * tree.totals[side, is_mine].sum())
 
 
 def _new(tree: SharedTree, side: int) -> NDArray[np.bool_]:
@@ -70,11 +67,11 @@ def _new(tree: SharedTree, side: int) -> NDArray[np.bool_]:
     and now it calls something expensive.
     """
     was, now = (tree.of_functions(tree.totals[at]) for at in (side, 1 - side))
-    is_new = was < ABSENT
-    for at in np.flatnonzero(is_new & (was > 0) & (now >= ABSENT)).tolist():
+    is_new = was < ABSENT_SHARE
+    for at in np.flatnonzero(is_new & (was > 0) & (now >= ABSENT_SHARE)).tolist():
         inside = np.flatnonzero(tree.below(tree.functions == at) & tree.is_outermost)
         parts = tree.by_function(inside, tree.totals[1 - side])
-        is_new[at] = parts[was == 0].max(initial=0.0) < ONE_PART * now[at]
+        is_new[at] = parts[was == 0].max(initial=0.0) < PASS_THROUGH_FRACTION * now[at]
     return is_new
 
 
@@ -100,7 +97,7 @@ def _grown(
         mine = tree.functions == at
         below = tree.below(mine)
         left = growth[mine & tree.is_outermost & ~explained].sum() - growth[below & is_cause & ~mine].sum()
-        if left >= _MOSTLY * of_function[at] and (is_new[at] or _grew_itself(tree, at, before, after)):
+        if left >= MIN_CAUSE_FRACTION * of_function[at] and (is_new[at] or _grew_itself(tree, at, before, after)):
             chosen.add(tree.names[at])
             is_cause |= mine & tree.is_outermost
             explained |= below
@@ -117,7 +114,7 @@ def _grew_itself(tree: SharedTree, function: int, before: F64, after: F64) -> bo
     parts = [np.append(tree.by_function(inside, values), tree.own(values)[mine].sum()) for values in (before, after)]
     growth = parts[1] - parts[0]
     whole = growth.sum()
-    if growth[-1] >= _MOSTLY * whole:
+    if growth[-1] >= MIN_CAUSE_FRACTION * whole:
         return True
     uneven = np.abs(parts[1] - parts[0] * parts[1].sum() / parts[0].sum()).sum()
-    return bool(uneven < _EVENLY * whole and parts[1].max() < ONE_PART * parts[1].sum())
+    return bool(uneven < EVEN_GROWTH_FRACTION * whole and parts[1].max() < PASS_THROUGH_FRACTION * parts[1].sum())

@@ -13,9 +13,8 @@ import numpy as np
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites, own_packages
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.releases.analysis.call_changes import Cause
+from ingest.releases.analysis.thresholds import MIN_LINE_FRACTION
 
-#: A function is named only if it accounts for this fraction of the growth.
-_MIN_OF_GROWTH: Final = 0.25
 _STATEMENT_FILE: Final = "<sql>"
 _COLLECTION: Final = "[garbage collection]"
 #: The functions of importlib that an import statement calls.
@@ -69,7 +68,7 @@ def grown_line(before: PathValues, after: PathValues, least_factor: float = 1.0)
     sums = {one: (sum(was.get(one, {}).values()), sum(lines.values())) for one, lines in now.items()}
     growth = {one: new - old for one, (old, new) in sums.items() if new > least_factor * old}
     function = max(growth, key=growth.__getitem__, default=None)
-    if function is None or growth[function] < _MIN_OF_GROWTH * (sum(after.values()) - sum(before.values())):
+    if function is None or growth[function] < MIN_LINE_FRACTION * (sum(after.values()) - sum(before.values())):
         return None
     unmatched = now[function]
     for old in sorted(was.get(function, {}).values(), reverse=True)[: len(unmatched) - 1]:

@@ -21,17 +21,17 @@ from ingest.releases.analysis.causes import causes, is_relocated
 from ingest.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
 from ingest.releases.analysis.function_signs import FunctionSigns, FunctionTotals, function_signs
 from ingest.releases.analysis.memory import MemoryChange
-from ingest.releases.analysis.shared_tree import ABSENT, SharedTree, shared_tree
-from ingest.releases.analysis.significance import MIN_STEPS
+from ingest.releases.analysis.shared_tree import SharedTree, shared_tree
+from ingest.releases.analysis.thresholds import (
+    ABSENT_SHARE,
+    DISTORTED_FRACTION,
+    MIN_REMAINING_AT_EQUAL_LOAD,
+    MIN_STEPS,
+    SAME_COST_FRACTION,
+)
 
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3
-#: A new function counts as replacing a removed one if their shares differ by less than this fraction.
-_SAME_COST: Final = 0.2
-#: A change in share counts as the code's if this fraction of it remains at equal load.
-_REMAINS: Final = 0.5
-#: Overall shares misrepresent a cause if load adds or removes this fraction of its change.
-_DISTORTED: Final = 0.25
 
 
 class ComparisonVerdict(StrEnum):
@@ -228,14 +228,15 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
         change, remainder = float(changes[at]), float(remainders[at])
         inside, overall = signs.inside.get(name, 0), signs.overall.get(name, 0)
         in_code = abs(remainder) >= smallest_change and (
-            inside * remainder > 0 or (overall * remainder > 0 and abs(remainder) >= _REMAINS * abs(change))
+            inside * remainder > 0
+            or (overall * remainder > 0 and abs(remainder) >= MIN_REMAINING_AT_EQUAL_LOAD * abs(change))
         )
         if not in_code and abs(change) < smallest_change:
             continue
         if (remainder if in_code else change) > 0:
-            kind = ChangeKind.NEW if was < ABSENT else ChangeKind.GREW
+            kind = ChangeKind.NEW if was < ABSENT_SHARE else ChangeKind.GREW
         else:
-            kind = ChangeKind.GONE if now < ABSENT else ChangeKind.SHRANK
+            kind = ChangeKind.GONE if now < ABSENT_SHARE else ChangeKind.SHRANK
         callers = tuple(tree.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
         is_load = not in_code and overall * change > 0
         load_points = 100 * (change if is_load else round(change - remainder, 6))
@@ -252,7 +253,7 @@ def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
     if one.change in (ChangeKind.NEW, ChangeKind.GONE):
         side = int(one.change is ChangeKind.NEW)
         return replace(one, is_cause=True, is_relocated=is_relocated(tree, tree.names.index(one.function), side))
-    if abs(one.load_points) <= _DISTORTED * abs(one.code_points):
+    if abs(one.load_points) <= DISTORTED_FRACTION * abs(one.code_points):
         return replace(one, is_cause=True)
     nodes = np.flatnonzero(tree.is_outermost & (tree.functions == tree.names.index(one.function)))
     callers = tree.functions[tree.contexts()[nodes]]
@@ -274,7 +275,7 @@ def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
     gone = [one for one in changed if one.change is ChangeKind.GONE]
     for new in (one for one in changed if one.change is ChangeKind.NEW):
         for old in gone:
-            is_alike = abs(new.right_share - old.left_share) <= _SAME_COST * old.left_share
+            is_alike = abs(new.right_share - old.left_share) <= SAME_COST_FRACTION * old.left_share
             if is_alike and new.callers[:1] == old.callers[:1]:
                 pairs.append((old.function, new.function))
                 gone.remove(old)

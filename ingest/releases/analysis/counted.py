@@ -24,15 +24,11 @@ from ingest.releases.analysis.comparison import (
     FunctionCost,
     verdict_of,
 )
-from ingest.releases.analysis.cpu_time import MIN_COMMON_CHANGE
 from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.thresholds import EVERYWHERE_FRACTION, MIN_COMMON_CHANGE, MIN_REMAINING_IN_HANDLERS
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
 _MAX_CHECKED: Final = 3
-#: This fraction of a function's change must remain within the handlers.
-_REMAINS: Final = 0.5
-#: A function runs everywhere if it was sampled in at least three handlers, which have this fraction of the calls.
-_EVERYWHERE: Final = 0.85
 
 
 class HandlerCpu(NamedTuple):
@@ -109,9 +105,12 @@ def _by_handler(
     is_run = (cpu.mean_ns.min(axis=0) > 0) & (parts.max(axis=0) > 0)
     weights = (cpu.cpu_ns / cpu.cpu_ns.sum(axis=1, keepdims=True)).max(axis=0)[:-1]
     # Relative to the rest of its handler, because the share of a function that fills its handler cannot grow.
-    added = (parts[1] - parts[0]) / np.maximum(1 - parts.min(axis=0), _REMAINS)
+    added = (parts[1] - parts[0]) / np.maximum(1 - parts.min(axis=0), MIN_REMAINING_IN_HANDLERS)
     remaining = sign * float(added[is_run] @ weights[is_run])
-    if remaining < max(smallest_change, _REMAINS * abs(one.code_points) / 100) and sign not in cpu_signs:
+    if (
+        remaining < max(smallest_change, MIN_REMAINING_IN_HANDLERS * abs(one.code_points) / 100)
+        and sign not in cpu_signs
+    ):
         return None
     if not is_run.any():
         return one
@@ -122,7 +121,7 @@ def _by_handler(
     handlers_added_ns = np.average((cpu.mean_ns[1] - cpu.mean_ns[0])[is_run], weights=calls[is_run])
     if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
         return None
-    is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= _EVERYWHERE * calls.sum()
+    is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
     was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
     handlers = tuple(compress(cpu.handlers, is_run))
     return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))

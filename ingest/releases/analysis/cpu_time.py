@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import Final
 
 import numpy as np
 
@@ -18,44 +17,28 @@ from ingest.profiles.call_rows import ROUGH_NS
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_totals import CallSide, CallTotals, Mask
-from ingest.releases.analysis.durations import MIN_CHANGE as MIN_DURATION_CHANGE
 from ingest.releases.analysis.durations import quantile_signs
 from ingest.releases.analysis.permutation_test import F64, Ratios
-from ingest.releases.analysis.significance import CALL_INTERVALS, Observed, lasts, significant_signs
-
-#: The smallest change in a handler's CPU time per call, relative to the other handlers. At least half of it must also
-#: show in the handler's plain cost.
-MIN_CHANGE: Final = 0.1
-#: The smallest decrease if a side has one instance. Two processes of the same code can differ by this much for their
-#: whole life. Smaller increases are still reported, because a missed regression costs more than a missed improvement.
-_MIN_SINGLE_DECREASE: Final = 0.15
-#: With fewer calls on a side, one dear call (imports, a garbage collection) moves the mean by ``MIN_CHANGE``. The
-#: handler's own change must then be as large as a common one.
-_MIN_PRECISE_CALLS: Final = 10
-#: The smallest reported change in CPU time per call if most handlers change together. Such a common change must also
-#: exceed the variation between intervals and instances by ``_COMMON_DEVIATIONS`` standard deviations.
-MIN_COMMON_CHANGE: Final = 0.3
-_COMMON_DEVIATIONS: Final = 3.0
-#: Handlers with at least this share of the CPU time have equal weight in the estimate of the machine's speed. Smaller
-#: handlers are noisier and weigh less.
-_FULL_VOTE: Final = 0.05
-#: The changes of handlers differ by this much through noise alone, as a difference of logarithms.
-_EVEN_SPREAD: Final = 0.05
-#: The number of unchanged handlers that suffice to show the machine's speed.
-_MIN_STEADY: Final = 3
-#: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
-_UNDECIDED: Final = (0.4, 0.6)
-#: A machine changes the speed of some code up to this many times as much as the rest, depending on its use of caches.
-_MAX_UNEVEN: Final = 2.0
-#: A call takes up to this many times the CPU time on an idle host as on a busy one.
-_MAX_IDLE_FACTOR: Final = 1.6
-#: The weighted quantile that represents the handlers that changed least. The minimum itself is too noisy.
-_MIN_CHANGED: Final = 0.1
-#: The number of intervals that each side is divided into to test all handlers together.
-_COMMON_INTERVALS: Final = 6
-#: With few steps or samples, the CPU time must change by this factor and by this much in total.
-_CLEAR_FACTOR: Final = 2.0
-_CLEAR_NS: Final = 300e6
+from ingest.releases.analysis.significance import Observed, lasts, significant_signs
+from ingest.releases.analysis.thresholds import (
+    CALL_INTERVALS,
+    CLEAR_CPU_FACTOR,
+    CLEAR_CPU_NS,
+    COMMON_DEVIATIONS,
+    COMMON_INTERVALS,
+    COMMON_QUANTILES,
+    EVEN_SPREAD,
+    FULL_VOTE_SHARE,
+    LOW_CHANGE_QUANTILE,
+    MAX_IDLE_FACTOR,
+    MAX_UNEVEN_FACTOR,
+    MIN_COMMON_CHANGE,
+    MIN_CPU_CHANGE,
+    MIN_DURATION_CHANGE,
+    MIN_PRECISE_CALLS,
+    MIN_SINGLE_DECREASE,
+    MIN_STEADY_HANDLERS,
+)
 
 
 def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, I64]:
@@ -80,9 +63,9 @@ def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, 
 def _clear_signs(left: CallSide, right: CallSide) -> I64:
     """Find changes that are too large for a machine to cause. The median duration must confirm them."""
     before, after = (np.maximum(one.mean(Measure.CPU), 1.0) for one in (left, right))
-    signs = quantile_signs(left, right, 0.5, _CLEAR_FACTOR - 1)
-    is_clear = signs * np.log(after / before) >= math.log(_CLEAR_FACTOR)
-    found: I64 = signs * (is_clear & (np.abs(after - before) * np.minimum(left.calls, right.calls) >= _CLEAR_NS))
+    signs = quantile_signs(left, right, 0.5, CLEAR_CPU_FACTOR - 1)
+    is_clear = signs * np.log(after / before) >= math.log(CLEAR_CPU_FACTOR)
+    found: I64 = signs * (is_clear & (np.abs(after - before) * np.minimum(left.calls, right.calls) >= CLEAR_CPU_NS))
     return found
 
 
@@ -103,15 +86,15 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
     # A single step may have too few calls of the other handlers to show the machine's speed.
     left, right = (Observed(relative(side.steps.merged(CALL_INTERVALS)), relative(side.instances)) for side in sides)
-    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), MIN_CHANGE / 2), 0.0)
+    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), MIN_CPU_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
     is_single = not all(one.has_several_instances for one in sides)
-    least = np.log1p(np.where(is_single & (signs < 0), _MIN_SINGLE_DECREASE, MIN_CHANGE))
+    least = np.log1p(np.where(is_single & (signs < 0), MIN_SINGLE_DECREASE, MIN_CPU_CHANGE))
     is_large = signs * changes >= math.log1p(MIN_COMMON_CHANGE)
-    least += ~is_large * _unevenness(changes, (_MAX_UNEVEN - 1) * shared * signs.astype(np.float64))
-    is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(MIN_CHANGE / 2))
-    is_own &= is_large | (calls.min(axis=0) >= _MIN_PRECISE_CALLS)
+    least += ~is_large * _unevenness(changes, (MAX_UNEVEN_FACTOR - 1) * shared * signs.astype(np.float64))
+    is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(MIN_CPU_CHANGE / 2))
+    is_own &= is_large | (calls.min(axis=0) >= MIN_PRECISE_CALLS)
     is_widespread = is_large & _is_beyond_machine(signs, changes, cpu_ns[0]) & ~_is_contradicted(sides, changes)
     significant: I64 = signs * (is_own | is_widespread)
     return significant
@@ -119,9 +102,9 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
 def _is_beyond_machine(signs: I64, changes: F64, cpu_ns: F64) -> Mask:
     """Return whether each change is more than the machine explains, judged by the handlers that changed least."""
-    lowest, highest = _voted_quantiles(changes, cpu_ns, (_MIN_CHANGED, 1 - _MIN_CHANGED))
-    explained = _MAX_UNEVEN * np.where(signs > 0, lowest, -highest)
-    found: Mask = signs * changes - explained >= math.log1p(MIN_CHANGE)
+    lowest, highest = _voted_quantiles(changes, cpu_ns, (LOW_CHANGE_QUANTILE, 1 - LOW_CHANGE_QUANTILE))
+    explained = MAX_UNEVEN_FACTOR * np.where(signs > 0, lowest, -highest)
+    found: Mask = signs * changes - explained >= math.log1p(MIN_CPU_CHANGE)
     return found
 
 
@@ -136,11 +119,11 @@ def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
     cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
     expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0
-    if is_known.sum() < _MIN_STEADY:  # a release may trade the CPU time of one or two handlers for waiting
+    if is_known.sum() < MIN_STEADY_HANDLERS:  # a release may trade the CPU time of one or two handlers for waiting
         return np.zeros_like(changes, np.bool_)
     waiting = float(np.median(np.log(after[is_known] / expected[is_known])))
     is_opposite = (changes < 0) & (waiting >= math.log1p(MIN_DURATION_CHANGE))
-    found: Mask = is_opposite & (np.abs(changes) < math.log(_MAX_IDLE_FACTOR))
+    found: Mask = is_opposite & (np.abs(changes) < math.log(MAX_IDLE_FACTOR))
     return found
 
 
@@ -148,7 +131,7 @@ def _unevenness(changes: F64, most: F64) -> F64:
     """Return, for each handler, how much the other handlers' changes differ beyond noise, up to ``most``."""
     found = np.zeros(len(changes))
     for at in np.flatnonzero(most > 0).tolist() if len(changes) > 1 else ():
-        found[at] = np.clip(np.ptp(np.delete(changes, at)) - _EVEN_SPREAD, 0.0, most[at])
+        found[at] = np.clip(np.ptp(np.delete(changes, at)) - EVEN_SPREAD, 0.0, most[at])
     return found
 
 
@@ -159,8 +142,8 @@ def _reference_weights(usual_ns: F64, calls: F64, own_changes: F64) -> F64:
     seem to have changed are left out, unless too few others remain.
     """
     weights: F64 = np.minimum(1.0, np.quantile(usual_ns, 0.5, weights=calls, method="inverted_cdf") / usual_ns)
-    is_steady = np.abs(own_changes) < math.log1p(MIN_CHANGE)
-    return weights * is_steady if is_steady.sum() >= _MIN_STEADY else weights
+    is_steady = np.abs(own_changes) < math.log1p(MIN_CPU_CHANGE)
+    return weights * is_steady if is_steady.sum() >= MIN_STEADY_HANDLERS else weights
 
 
 def shared_change(changes: F64, cpu_ns: F64) -> float:
@@ -168,11 +151,11 @@ def shared_change(changes: F64, cpu_ns: F64) -> float:
 
     If the handlers' changes disagree, the value nearest to 0 is preferred.
     """
-    return float(np.clip(0.0, *_voted_quantiles(changes, cpu_ns, _UNDECIDED)))
+    return float(np.clip(0.0, *_voted_quantiles(changes, cpu_ns, COMMON_QUANTILES)))
 
 
 def _voted_quantiles(changes: F64, cpu_ns: F64, quantiles: tuple[float, float]) -> F64:
-    votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, _FULL_VOTE)
+    votes = np.clip(cpu_ns / (cpu_ns.sum() or 1.0), 1e-9, FULL_VOTE_SHARE)
     return np.quantile(changes, quantiles, weights=votes, method="inverted_cdf")
 
 
@@ -189,9 +172,9 @@ def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
     if _is_contradicted(sides, np.array(change)):
         return 0
     # The load of a machine drifts, so more intervals do not average it out. More instances do.
-    over_time = np.mean([_log_variance(one.merged(_COMMON_INTERVALS)) for one in (left, right)])
+    over_time = np.mean([_log_variance(one.merged(COMMON_INTERVALS)) for one in (left, right)])
     over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)
-    least = max(math.log1p(MIN_COMMON_CHANGE), _COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
+    least = max(math.log1p(MIN_COMMON_CHANGE), COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
     return int(np.sign(change)) if abs(change) >= least and lasts(left, right)[0] else 0
 
 

@@ -8,7 +8,6 @@ the line that waits.
 from __future__ import annotations
 
 import math
-from typing import Final
 
 import numpy as np
 
@@ -16,26 +15,20 @@ from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_totals import CallSide
 from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.significance import (
+from ingest.releases.analysis.significance import fisher_p_value, is_consistent, significant_signs
+from ingest.releases.analysis.thresholds import (
     CALL_INTERVALS,
     COUNT_LEVEL,
-    fisher_p_value,
-    is_consistent,
-    significant_signs,
+    MAX_HOST_FACTOR,
+    MIN_DURATION_CHANGE,
+    MIN_DURATION_NS,
+    MIN_TAIL_CHANGE,
 )
-
-#: The smallest change in a mean or median, in nanoseconds and as a fraction of the smaller value.
-MIN_NS: Final = 10e6
-MIN_CHANGE: Final = 0.25
-#: The fraction for the 95th percentile, which varies more.
-MIN_TAIL_CHANGE: Final = 1.0
-#: A host is blamed for at most this factor. Beyond it, the other handlers have probably changed too.
-MAX_HOST_FACTOR: Final = 4.0
 
 
 def least_change_ns(before: F64, after: F64) -> F64:
     """Return the smallest difference between two mean times that is reported."""
-    least: F64 = np.maximum(MIN_NS, MIN_CHANGE * np.minimum(before, after))
+    least: F64 = np.maximum(MIN_DURATION_NS, MIN_DURATION_CHANGE * np.minimum(before, after))
     return least
 
 
@@ -46,7 +39,7 @@ def duration_signs(left: CallSide, right: CallSide) -> I64:
     if (is_tested := left.has_steps & right.has_steps & (before > 0) & (after > 0)).any():
         was, now = (one.of(is_tested).observed(Measure.DURATION) for one in (left, right))
         signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, least_change_ns(before, after)[is_tested], 0.0)
-    for q, least in ((0.5, MIN_CHANGE), (0.95, MIN_TAIL_CHANGE)):
+    for q, least in ((0.5, MIN_DURATION_CHANGE), (0.95, MIN_TAIL_CHANGE)):
         signs = np.where(signs, signs, quantile_signs(left, right, q, least))
     return signs
 
@@ -59,11 +52,11 @@ def quantile_signs(left: CallSide, right: CallSide, q: float, least_change: floa
     signs = np.zeros(len(left.histograms), np.int64)
     for at, both in enumerate(zip(left.histograms, right.histograms, strict=True)):
         before, after = (one.quantile(q) for one in both)
-        if before and after and abs(after - before) >= max(MIN_NS, least_change * min(before, after)):
+        if before and after and abs(after - before) >= max(MIN_DURATION_NS, least_change * min(before, after)):
             was, now = ((one.calls_above(math.sqrt(before * after)), one.calls) for one in both)
             signs[at] = np.sign(after - before) * (fisher_p_value(was, now) <= COUNT_LEVEL / len(signs))
     if signs.any():
-        least = np.full(len(signs), (1 - q) * MIN_NS)
+        least = np.full(len(signs), (1 - q) * MIN_DURATION_NS)
         signs *= is_consistent(left.observed(Measure.DURATION), right.observed(Measure.DURATION), least)
         signs *= signs * (right.mean(Measure.DURATION) - left.mean(Measure.DURATION)) > 0
     return signs

@@ -21,7 +21,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.shared_tree import ONE_PART, SharedTree
+from ingest.releases.analysis.shared_tree import SharedTree
+from ingest.releases.analysis.thresholds import (
+    FIXED_WORK_FRACTION,
+    MAX_LOAD_VOTE,
+    MAX_UNCHANGED_WEIGHT,
+    PASS_THROUGH_FRACTION,
+    SMALL_HANDLER_SHARE,
+)
 
 #: Functions that call request handlers or tasks, in frameworks for Python, Go, Java, Node.js and Ruby.
 _DISPATCHER: Final = re.compile(
@@ -31,17 +38,8 @@ _DISPATCHER: Final = re.compile(
 )
 #: A decorator between a dispatcher and handlers. Several handlers may share one.
 _WRAPPER: Final = re.compile(r"(?i)wrap|decorat|\.inner$")
-#: Cap on one function's weight, as a share, when estimating the unchanged code. That function may be the one that
-#: changed.
-_MAX_WEIGHT: Final = 0.02
-#: Cap on one part's vote for a load factor, as a fraction of the whole, for the same reason.
-_MAX_VOTE: Final = 0.1
 #: The vote for an unchanged load. It breaks ties, and loses against two parts that agree.
-_DEFAULT_VOTE: Final = 1.1 * _MAX_VOTE
-#: A handler below this share has too few samples to bound the load of other code.
-_SMALL_HANDLER: Final = 0.02
-#: Work is fixed if its cost per process changed by less than this fraction of the change in its share, in logarithms.
-_FIXED: Final = 1 / 3
+_DEFAULT_VOTE: Final = 1.1 * MAX_LOAD_VOTE
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +88,7 @@ def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
     ``ratios`` has each part's new value divided by its old value. ``sizes`` has each part's fraction of the handler.
     ``default`` is included in the median with a small weight, to break ties.
     """
-    return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, _MAX_VOTE), _DEFAULT_VOTE))
+    return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, MAX_LOAD_VOTE), _DEFAULT_VOTE))
 
 
 class _LoadFactors:
@@ -114,7 +112,7 @@ class _LoadFactors:
         before, parents = tree.totals[0].tolist(), tree.parents.tolist()
         for node in range(len(parents) - 1, 0, -1):
             self._children[parents[node]].append(node)
-            if before[node] > ONE_PART * before[parents[node]]:
+            if before[node] > PASS_THROUGH_FRACTION * before[parents[node]]:
                 self._branching[parents[node]] = self._branching[node]
 
     def of_nodes(self, scale: float) -> F64:
@@ -132,13 +130,13 @@ class _LoadFactors:
             ratio = after.sum() / before.sum() if len(before) else default
             sizes = before / (before.sum() or 1.0)
             is_fixed = self._is_fixed(ratio, default)
-            if np.minimum(sizes, _MAX_VOTE).sum() > _DEFAULT_VOTE:
+            if np.minimum(sizes, MAX_LOAD_VOTE).sum() > _DEFAULT_VOTE:
                 factors[node] = _common_factor(after / before, sizes, default)
             elif is_fixed or self._is_dispatcher[parents[node]]:
                 factors[node] = ratio
             else:
                 factors[node], undecided[node] = default, ratio
-            is_handler = not is_fixed and self._tree.totals[:, node].max() >= _SMALL_HANDLER
+            is_handler = not is_fixed and self._tree.totals[:, node].max() >= SMALL_HANDLER_SHARE
             lowest[node] = highest[node] = factors[node] if is_handler or self._is_trunk[node] else default
         for node in reversed(callees):
             lowest[parents[node]] = min(lowest[parents[node]], lowest[node])
@@ -168,7 +166,7 @@ class _LoadFactors:
         """
         if self._process_ratio is None:
             return False
-        return abs(math.log(ratio * self._process_ratio)) < _FIXED * abs(math.log(ratio / default))
+        return abs(math.log(ratio * self._process_ratio)) < FIXED_WORK_FRACTION * abs(math.log(ratio / default))
 
 
 def _dispatchers(tree: SharedTree) -> NDArray[np.bool_]:
@@ -191,7 +189,11 @@ def _unchanged_scale(tree: SharedTree) -> float:
     nodes = np.arange(len(tree.parents))
     before, after = (tree.by_function(nodes, tree.own(totals)) for totals in tree.totals)
     both = (before > 0) & (after > 0)
-    return _weighted_median(after[both] / before[both], np.minimum(before[both], _MAX_WEIGHT)) if both.any() else 1.0
+    return (
+        _weighted_median(after[both] / before[both], np.minimum(before[both], MAX_UNCHANGED_WEIGHT))
+        if both.any()
+        else 1.0
+    )
 
 
 def _weighted_median(values: F64, weights: F64) -> float:

@@ -2,33 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import numpy as np
 
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_totals import CallSide, Mask
-from ingest.releases.analysis.significance import (
+from ingest.releases.analysis.significance import fisher_p_value, is_consistent, significant_signs
+from ingest.releases.analysis.thresholds import (
     CALL_INTERVALS,
+    CLEAR_FAILURE_RATE,
     COUNT_LEVEL,
-    fisher_p_value,
-    is_consistent,
-    significant_signs,
+    MIN_FAILURE_CHANGE,
+    MIN_FAILURE_RATE,
+    MIN_QUERIES,
+    MIN_QUERY_CHANGE,
+    MIN_REPLAYED_FRACTION,
+    MIN_UNTESTED_QUERY_CHANGE,
 )
-
-#: The smallest change in the queries per call, as a number and as a fraction of the smaller value.
-MIN_QUERIES: Final = 2.0
-MIN_QUERY_CHANGE: Final = 0.25
-#: The fraction for handlers whose calls differ between the sides and fall in too few steps to show their variation.
-_MIN_UNTESTED_CHANGE: Final = 1.0
-#: The smallest change in the failure rate, in absolute terms and as a fraction of the smaller rate.
-MIN_FAILURE_RATE: Final = 0.01
-_MIN_FAILURE_CHANGE: Final = 0.5
-#: Replayed calls that start or stop failing at this rate need no test. Rarer failures may be chance.
-_CLEAR_FAILURE_RATE: Final = 0.25
-#: Two sides ran the same workload if this fraction of their calls belongs to handlers with equal numbers of calls.
-_REPLAYED: Final = 0.5
 
 
 def replayed(left: CallSide, right: CallSide) -> Mask:
@@ -37,14 +27,14 @@ def replayed(left: CallSide, right: CallSide) -> Mask:
     Their counts can be compared directly, however few calls there are.
     """
     is_equal: Mask = (left.calls == right.calls) & (left.calls > 0)
-    return is_equal & bool(left.calls[is_equal].sum() >= _REPLAYED * left.calls.sum())
+    return is_equal & bool(left.calls[is_equal].sum() >= MIN_REPLAYED_FRACTION * left.calls.sum())
 
 
 def query_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
     """Return 1 for each handler whose queries per call grew, -1 if they shrank, and otherwise 0."""
     before, after = left.mean(Measure.QUERIES), right.mean(Measure.QUERIES)
     has_steps = left.has_steps & right.has_steps
-    fraction = np.where(has_steps | is_replayed, MIN_QUERY_CHANGE, _MIN_UNTESTED_CHANGE)
+    fraction = np.where(has_steps | is_replayed, MIN_QUERY_CHANGE, MIN_UNTESTED_QUERY_CHANGE)
     least = np.maximum(MIN_QUERIES, fraction * np.minimum(before, after)) * (1 - 1e-9)
     is_direct = (is_replayed | ~has_steps) & (np.abs(after - before) >= least)
     is_direct &= is_consistent(left.observed(Measure.QUERIES), right.observed(Measure.QUERIES), least)
@@ -58,12 +48,12 @@ def query_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
 def failure_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
     """Return 1 for each handler whose failure rate grew, -1 if it shrank, and otherwise 0."""
     before, after = left.mean(Measure.FAILURES), right.mean(Measure.FAILURES)
-    least = np.maximum(MIN_FAILURE_RATE, _MIN_FAILURE_CHANGE * np.minimum(before, after))
+    least = np.maximum(MIN_FAILURE_RATE, MIN_FAILURE_CHANGE * np.minimum(before, after))
     has_changed = left.has_outcomes & right.has_outcomes & (np.abs(after - before) >= least)
     has_changed &= is_consistent(left.observed(Measure.FAILURES), right.observed(Measure.FAILURES), least)
     # Handlers that never fail cannot raise a false alarm, so they do not count as comparisons.
     level = COUNT_LEVEL / max(1, int(np.count_nonzero(before + after)))
-    is_certain = is_replayed & (np.abs(after - before) >= _CLEAR_FAILURE_RATE) & (np.minimum(before, after) == 0)
+    is_certain = is_replayed & (np.abs(after - before) >= CLEAR_FAILURE_RATE) & (np.minimum(before, after) == 0)
     for at in np.flatnonzero(has_changed & ~is_certain).tolist():
         was, now = ((round(one.steps.failures[:, at].sum()), round(one.calls[at])) for one in (left, right))
         has_changed[at] = fisher_p_value(was, now) <= level

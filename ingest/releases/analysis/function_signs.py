@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,14 +17,7 @@ from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.permutation_test import F64, Ratios
 from ingest.releases.analysis.shared_tree import SharedTree
 from ingest.releases.analysis.significance import Observed, significant_signs
-
-#: A ratio that depends on load must differ by at least this many standard errors. Workloads drift slowly, so adjacent
-#: intervals are correlated, and differ from later ones more often than a permutation test assumes.
-_LOAD_ERRORS: Final = 6.0
-#: The number of intervals that each side is divided into. Adjacent profiles are correlated, and long intervals less so.
-#: Shares within a caller barely depend on the workload, so they can use more intervals.
-_INTERVALS: Final = 6
-_CALLER_INTERVALS: Final = 12
+from ingest.releases.analysis.thresholds import CALLER_INTERVALS, FUNCTION_INTERVALS, LOAD_ERRORS
 
 
 class FunctionTotals(NamedTuple):
@@ -54,7 +47,7 @@ def function_signs(
     """
     names = list(columns)
     left, right = (Observed(_shares(one.steps), _shares(one.instances)) for one in sides)
-    of_total = significant_signs(left, right, _INTERVALS, np.full(len(names), smallest_change), _LOAD_ERRORS)
+    of_total = significant_signs(left, right, FUNCTION_INTERVALS, np.full(len(names), smallest_change), LOAD_ERRORS)
 
     callers = _Callers.of(tree, is_trunk, columns)
     left, right = (Observed(callers.ratios(one.steps), callers.ratios(one.instances)) for one in sides)
@@ -63,7 +56,7 @@ def function_signs(
         right.steps.denominators.sum(axis=0) / sides[1].steps[:, -1].sum(),
     )
     least = smallest_change / np.maximum(rest, smallest_change**2)
-    of_callers = significant_signs(left, right, _CALLER_INTERVALS, least, np.where(callers.is_inside, 0, _LOAD_ERRORS))
+    of_callers = significant_signs(left, right, CALLER_INTERVALS, least, np.where(callers.is_inside, 0, LOAD_ERRORS))
 
     def named(signs: I64) -> dict[str, int]:
         return {names[at]: int(signs[at]) for at in np.flatnonzero(signs).tolist()}

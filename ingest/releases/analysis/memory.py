@@ -18,15 +18,15 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import host_of, process_name
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
+from ingest.releases.analysis.thresholds import (
+    MEMORY_NOISE_FACTOR,
+    MIN_MEMORY_BYTES,
+    MIN_MEMORY_CHANGE,
+    MIN_MEMORY_POINTS,
+)
 from ingest.text.units import quantity
 
-#: The smallest change that is reported, as a fraction of the smaller value and in bytes.
-_MIN_FRACTION: Final = 0.1
-_MIN_BYTES: Final = 8 << 20
-#: A change must be at least this many times the noise between adjacent intervals.
-_TIMES_NOISE: Final = 3.0
-#: The minimum number of points of a process on one side. The points are averaged into at most ``_INTERVALS`` intervals.
-_MIN_POINTS: Final = 3
+#: A process's points are averaged into at most this many intervals.
 _INTERVALS: Final = 12
 #: The median absolute second difference of normally distributed noise, in standard deviations.
 _SECOND_DIFFERENCE: Final = 0.6745 * 6**0.5
@@ -69,7 +69,7 @@ def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> Me
         nearest = baseline[0] if one.average < baseline[0].average else baseline[-1]
         is_outside = not baseline[0].average <= one.average <= baseline[-1].average
         noise = float(np.hypot(one.noise, nearest.noise))
-        if is_outside and differs(nearest.average, one.average, _TIMES_NOISE * noise):
+        if is_outside and differs(nearest.average, one.average, MEMORY_NOISE_FACTOR * noise):
             changes.append((baseline[(len(baseline) - 1) // 2], one))
     grown = [(before, after) for before, after in changes if after.average > before.average]
     if not changes:
@@ -90,7 +90,9 @@ def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> Me
 
 def differs(left_bytes: float, right_bytes: float, noise: float = 0.0) -> bool:
     """Return whether two amounts of memory differ by enough to be reported, and by more than ``noise``."""
-    return abs(right_bytes - left_bytes) > max(_MIN_BYTES, _MIN_FRACTION * min(left_bytes, right_bytes), noise)
+    return abs(right_bytes - left_bytes) > max(
+        MIN_MEMORY_BYTES, MIN_MEMORY_CHANGE * min(left_bytes, right_bytes), noise
+    )
 
 
 def responsible_function(left: StackProfile, left_bytes: float, right: StackProfile, right_bytes: float) -> str:
@@ -133,7 +135,7 @@ def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
     found = []
     for one in processes:
         count = len(one.values)
-        if count >= _MIN_POINTS:
+        if count >= MIN_MEMORY_POINTS:
             starts = np.linspace(0, count, min(count, _INTERVALS), endpoint=False).astype(np.int64)
             intervals = np.add.reduceat(one.values, starts) / np.diff(starts, append=count)
             # Second differences ignore a trend, and their median ignores a step.

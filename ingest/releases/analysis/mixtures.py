@@ -13,9 +13,9 @@ from typing import Final
 from ingest.profiles.calls import Handler
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, Measure, UncomparedHandler
 from ingest.releases.analysis.code_lines import grown_line, without_imports
+from ingest.releases.analysis.thresholds import MAX_TRAFFIC_SHIFT
 from ingest.releases.analysis.tracing import StackReader
 
-_MAX_SHIFT: Final = 10.0
 _REASON: Final = "the cost changed, but without routes another mix of requests looks the same"
 _PROBLEM: Final = "The requests have no routes."
 
@@ -46,6 +46,6 @@ def _is_beyond_traffic(one: HandlerChange, read: StackReader) -> bool:
         if cheap.p95_ns and dear.median_ns and dear.median_ns > cheap.p95_ns:
             return True
         smaller, larger = map(without_imports, read(one.handler, measure)[::sign])
-        if grown_line(smaller, larger, _MAX_SHIFT):
+        if grown_line(smaller, larger, MAX_TRAFFIC_SHIFT):
             return True
     return False

@@ -14,21 +14,20 @@ from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.releases.analysis.code_lines import PathValues, cause_at, grown_line
 from ingest.releases.analysis.permutation_test import F64, merged_rows
-from ingest.releases.analysis.significance import MIN_STEPS, fisher_p_value
+from ingest.releases.analysis.significance import fisher_p_value
+from ingest.releases.analysis.thresholds import (
+    MIN_NEW_WORK_CALLS,
+    MIN_NEW_WORK_FRACTION,
+    MIN_STEPS,
+    NEW_WORK_FACTOR,
+    NEW_WORK_LEVEL,
+)
 
-#: A function's share of its handler must grow by this factor.
-_FACTOR: Final = 3.0
-#: It must add this fraction to the handler's CPU time.
-_MIN_ADDED: Final = 0.08
 #: The CPU time that counts as one observation: a sample at the default rate.
 _SAMPLE_NS: Final = 10e6
-#: The significance level. It allows for a hundred functions.
-_LEVEL: Final = 1e-4
 #: A module's code runs once per process. :class:`WorkSpread` cannot show that: most stacks have a root of this name.
 _MODULE: Final = "<module>"
 _PERIODS: Final = 8
-#: New work of the whole service must be sampled in handlers that have this fraction of the calls.
-_MAX_CALLS: Final = 0.75
 
 
 class WorkSpread(NamedTuple):
@@ -47,20 +46,20 @@ class WorkSpread(NamedTuple):
         cpu_ns, calls = merged_rows(steps, _PERIODS).T
         is_usual = cpu_ns / calls > 0.5 * self.steps[:, 0].sum() / calls.sum()
         reach = np.average(self.handlers[:, 0] > 0, weights=self.handlers[:, 1])
-        return bool(is_usual.mean() > 0.5 and reach >= _MAX_CALLS)
+        return bool(is_usual.mean() > 0.5 and reach >= MIN_NEW_WORK_CALLS)
 
 
 def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Cause | None:
     """Return the line whose function takes a much larger share of a handler, unless the work only moved there."""
     was, now = _by_function(before), _by_function(after)
     old_ns, new_ns = sum(was.values()), sum(now.values())
-    grown = [one for one in now if one != NO_SITE.function and now[one] * old_ns > _FACTOR * was[one] * new_ns]
+    grown = [one for one in now if one != NO_SITE.function and now[one] * old_ns > NEW_WORK_FACTOR * was[one] * new_ns]
     if not grown:
         return None
     function = max(grown, key=lambda one: now[one] - was[one])
     added_ns = now[function] - was[function]
     lost_ns = max((was[one] - now[one] for one in was if one != NO_SITE.function), default=0.0)
-    is_added = added_ns >= max(_MIN_ADDED * change.left.cpu_ns, 2 * lost_ns)
+    is_added = added_ns >= max(MIN_NEW_WORK_FRACTION * change.left.cpu_ns, 2 * lost_ns)
     left, right = (
         (round(own_ns * side.calls / _SAMPLE_NS), round(all_ns * side.calls / _SAMPLE_NS))
         for side, own_ns, all_ns in ((change.left, was[function], old_ns), (change.right, now[function], new_ns))
@@ -68,7 +67,7 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Ca
     if (
         not is_added
         or 2 * (change.right.cpu_ns - change.left.cpu_ns) < added_ns
-        or fisher_p_value(left, right) > _LEVEL
+        or fisher_p_value(left, right) > NEW_WORK_LEVEL
     ):
         return None
     site = grown_line(before, {path: ns for path, ns in after.items() if path.own.function == function})

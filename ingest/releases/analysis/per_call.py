@@ -14,38 +14,30 @@ from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
 from ingest.releases.analysis.call_totals import CallSide, Mask
 from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
-from ingest.releases.analysis.durations import (
-    MIN_CHANGE,
-    duration_signs,
-    host_factors,
-    least_change_ns,
-    median_factor,
-)
+from ingest.releases.analysis.durations import duration_signs, host_factors, least_change_ns, median_factor
 from ingest.releases.analysis.exact_counts import failure_signs, query_signs, replayed
 from ingest.releases.analysis.permutation_test import F64
-from ingest.releases.analysis.significance import COUNT_LEVEL, fisher_p_value
+from ingest.releases.analysis.significance import fisher_p_value
+from ingest.releases.analysis.thresholds import (
+    COUNT_LEVEL,
+    MIN_CALLS,
+    MIN_CPU_MATERIALITY,
+    MIN_DURATION_CHANGE,
+    MIN_NEW_CPU_NS,
+    MIN_NEW_POINTS,
+    MIN_NEW_QUERIES,
+    MIN_NOTED_COMMON_CHANGE,
+    MIN_RENAMED_FRACTION,
+    MIN_TOGETHER_FRACTION,
+    NEW_FACTOR,
+    NEW_FACTOR_IN_TESTS,
+    SUSPECT_FACTOR,
+    SUSPECT_NS,
+)
 
-#: A handler with calls in too few steps is compared if it has this many calls on each side.
-MIN_CALLS: Final = 10
-#: A handler's change in CPU time must amount to this fraction of the smallest change of a function.
-_OF_SMALLEST_CHANGE: Final = 0.25
-#: A new handler is expensive if its calls have ``_NEW_POINTS`` percent of the total, and if each costs at least
-#: ``_MIN_NEW_COST`` and ``_NEW_FACTOR`` times the baseline's typical call. In a test suite, the share says nothing
-#: about real traffic, so the factor is higher.
-_NEW_POINTS: Final = 4.0
-_MIN_NEW_COST: Final = {Measure.CPU: 5e6, Measure.QUERIES: 20.0}
-_NEW_FACTOR, _NEW_FACTOR_IN_TESTS = 0.5, 2.0
-#: The stacks of a handler are searched for new work if its CPU time per call grew by this factor, and by this much
-#: in total. Less would have too few samples.
-_SUSPECT_FACTOR: Final = 1.05
-_SUSPECT_NS: Final = 100e6
+_MIN_NEW_COST: Final = {Measure.CPU: MIN_NEW_CPU_NS, Measure.QUERIES: MIN_NEW_QUERIES}
+#: Maximum number of handlers whose stacks are searched for new work.
 _MAX_SUSPECTS: Final = 3
-#: A new handler is taken for a renamed one if a handler disappeared that cost at least this fraction per call.
-_RENAMED: Final = 2 / 3
-#: Durations have changed together if they changed for this fraction of the handlers, and for at least three.
-_TOGETHER: Final = 0.6
-#: A change in the CPU time of most handlers is mentioned from this fraction on, even if it is no finding.
-_NOTED_CHANGE: Final = 0.15
 
 _OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
 _SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
@@ -99,8 +91,8 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
     reported = {one.handler for one in changes if Measure.CPU in one.sizes}
     common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
     limits = {
-        _COMMON_RISE.format(100 * common): common >= _NOTED_CHANGE and WHOLE_SERVICE not in reported,
-        _COMMON_FALL.format(-100 * common): common <= -_NOTED_CHANGE,
+        _COMMON_RISE.format(100 * common): common >= MIN_NOTED_COMMON_CHANGE and WHOLE_SERVICE not in reported,
+        _COMMON_FALL.format(-100 * common): common <= -MIN_NOTED_COMMON_CHANGE,
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }
@@ -121,11 +113,11 @@ def _changes(
     handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask, smallest_change: float
 ) -> Iterator[HandlerChange]:
     points = {one: _points(left, right, one) for one in Measure}
-    is_material = np.abs(points[Measure.CPU]) >= 100 * _OF_SMALLEST_CHANGE * smallest_change
+    is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     durations, sql_ns = duration_signs(left, right), [one.mean(Measure.SQL_TIME) for one in (left, right)]
     added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
-    least_sql_ns = np.maximum(least_change_ns(*sql_ns), MIN_CHANGE * added_ns)
+    least_sql_ns = np.maximum(least_change_ns(*sql_ns), MIN_DURATION_CHANGE * added_ns)
     signs = {
         Measure.FAILURES: failure_signs(left, right, is_replayed),
         Measure.CPU: cpu | common_cpu if len(handlers) == 1 else cpu,
@@ -155,11 +147,11 @@ def _suspects(
 ) -> Iterator[HandlerChange]:
     before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
     known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, Measure.QUERIES}}
-    has_grown = (after >= _SUSPECT_FACTOR * before) & right.has_steps
+    has_grown = (after >= SUSPECT_FACTOR * before) & right.has_steps
     if len(handlers) > 2 and WHOLE_SERVICE not in known and has_grown.mean() >= 0.5 and points.sum() > 0:
         was, now = (_mixed_call(one, right.calls) for one in (left, right))
         yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
-    has_grown &= ((after - before) * right.calls >= _SUSPECT_NS) & (points >= 100 * smallest_change)
+    has_grown &= ((after - before) * right.calls >= SUSPECT_NS) & (points >= 100 * smallest_change)
     has_grown &= [one not in known and not one.is_mixture for one in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
@@ -172,8 +164,8 @@ def _suspects(
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
     """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros."""
     before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
-    sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
-    return np.full_like(signs, sign if (signs == sign).sum() >= max(3, _TOGETHER * len(signs)) else 0)
+    sign = int(np.sign(after - before)) if abs(after - before) >= MIN_DURATION_CHANGE * min(before, after) else 0
+    return np.full_like(signs, sign if (signs == sign).sum() >= max(3, MIN_TOGETHER_FRACTION * len(signs)) else 0)
 
 
 def _new_handlers(
@@ -190,7 +182,7 @@ def _new_handlers(
             if fisher_p_value((round(side.calls[at]), wholes[0]), (0, wholes[1])) <= COUNT_LEVEL
         ]
 
-    gone, factor = only_on(left, right), _NEW_FACTOR_IN_TESTS if replayed(left, right).any() else _NEW_FACTOR
+    gone, factor = only_on(left, right), NEW_FACTOR_IN_TESTS if replayed(left, right).any() else NEW_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
     for at in filter(is_eligible.__getitem__, only_on(right, left)):
@@ -202,7 +194,7 @@ def _new_handlers(
             )
             points = float(100 * cost * right.calls[at] / (right.mean(measure) @ (right.calls * is_eligible) or 1.0))
             is_expensive = cost >= max(least, factor * typical)
-            if is_expensive and points >= _NEW_POINTS and not (before[gone] >= _RENAMED * cost).any():
+            if is_expensive and points >= MIN_NEW_POINTS and not (before[gone] >= MIN_RENAMED_FRACTION * cost).any():
                 sizes[measure] = points
         if sizes:
             yield HandlerChange(handlers[at], MeanCall(0, 0.0, 0.0), _mean_call(right, at), sizes, {})

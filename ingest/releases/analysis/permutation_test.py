@@ -17,12 +17,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.releases.analysis.thresholds import MIN_SPREAD
+
 F64 = NDArray[np.float64]
 
 #: Up to this many permutations are enumerated exhaustively. Beyond that, this many are drawn at random.
 _MAX_PERMUTATIONS: Final = 2000
-#: Added to the standard error, as a fraction of the smallest change, because a few observations may agree by luck.
-_MIN_SPREAD: Final = 0.2
 #: Replaces a denominator of 0. The unit is one average observation.
 _NOTHING: Final = 1e-9
 
@@ -81,7 +81,7 @@ def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float,
     scale = np.maximum(denominators.mean(axis=0), _NOTHING)
     assignments = _permutations(len(left), len(right), rng)
     difference, error = _differences(numerators / scale, denominators / scale, assignments)
-    score = np.abs(difference) / (error + _MIN_SPREAD * least)
+    score = np.abs(difference) / (error + MIN_SPREAD * least)
     score[(np.abs(difference) < least) | (score < least_errors)] = 0.0
     highest = score.max(axis=1, initial=0.0)
     as_high: F64 = (highest[:, None] >= score[0] * (1 - 1e-9)).mean(axis=0)

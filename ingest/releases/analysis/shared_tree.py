@@ -14,11 +14,8 @@ from ingest.profiles.stacks.projection import by_name
 from ingest.profiles.stacks.symbols import SymbolStore
 from ingest.releases.analysis.alignment import aligned
 from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.thresholds import PASS_THROUGH_FRACTION
 
-#: A function below this share counts as absent. A few samples may come from a warm-up or from the previous release.
-ABSENT: Final = 0.001
-#: A function with this fraction of its value in one callee only passes on that callee's changes.
-ONE_PART: Final = 0.9
 #: Marks the lambdas and comprehensions of a Python function. Callers are reported by the enclosing function's name.
 _UNNAMED: Final = ".<locals>.<"
 #: Maximum number of nodes analysed. Enough for stacks of any depth down to a thousandth of a profile.
@@ -66,7 +63,7 @@ class SharedTree:
         """
         cost = self.totals.sum(axis=0)
         above = self.parents.copy()
-        while (passes_on := (above != 0) & (cost > ONE_PART * cost[above])).any():
+        while (passes_on := (above != 0) & (cost > PASS_THROUGH_FRACTION * cost[above])).any():
             above[passes_on] = self.parents[above[passes_on]]
         return above
 

@@ -13,19 +13,13 @@ from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.permutation_test import F64, Ratios, min_p_value, p_values
+from ingest.releases.analysis.thresholds import (
+    LASTING_PERIODS,
+    MIN_LASTING_FRACTION,
+    MIN_STEPS,
+    SIGNIFICANCE_LEVEL,
+)
 
-#: The significance level. Each quantity is tested in two ways, which share it evenly.
-SIGNIFICANCE_LEVEL: Final = 0.05
-#: The level for tests that treat each call as an observation. It is stricter, because calls are not independent.
-COUNT_LEVEL: Final = 0.01
-#: The number of intervals that each side is divided into to test a measure per call.
-CALL_INTERVALS: Final = 12
-#: The minimum number of non-empty steps per side.
-MIN_STEPS: Final = 5
-#: A side is divided into this many periods to see whether a difference lasts.
-_PERIODS: Final = 4
-#: A period shows a difference if it has this fraction of it. The rest allows for noise.
-_VISIBLE: Final = 1 / 3
 #: Further terms of Fisher's test are negligible for up to a billion calls.
 _MAX_TERMS: Final = 100_000
 _SEED: Final = 1
@@ -65,8 +59,10 @@ def is_consistent(left: Observed, right: Observed, least: F64) -> NDArray[np.boo
     before, after = left.steps.overall, right.steps.overall
     found = _across_instances(left.instances, right.instances, least, 0.0)
     for side, own, other in ((left.steps, before, after), (right.steps, after, before)):
-        periods = side.merged(2 * _PERIODS).each
-        is_rare = 2 * (periods - other >= _VISIBLE * (own - other)).sum(axis=0) < (~np.isnan(periods)).sum(axis=0)
+        periods = side.merged(2 * LASTING_PERIODS).each
+        is_rare = 2 * (periods - other >= MIN_LASTING_FRACTION * (own - other)).sum(axis=0) < (~np.isnan(periods)).sum(
+            axis=0
+        )
         found &= ~(is_rare & (own > other) & ((side.denominators > 0).sum(axis=0) >= MIN_STEPS))
     return found
 
@@ -104,10 +100,10 @@ def lasts(left: Ratios, right: Ratios) -> NDArray[np.bool_]:
     """
     before, after = left.overall, right.overall
     difference, has_grown = after - before, after > before
-    least = _VISIBLE * difference**2
+    least = MIN_LASTING_FRACTION * difference**2
     # Comparisons with NaN are false, so a period without data contradicts nothing.
-    left_lacks = (after - left.merged(_PERIODS).each) * difference < least
-    right_lacks = (right.merged(_PERIODS).each - before) * difference < least
+    left_lacks = (after - left.merged(LASTING_PERIODS).each) * difference < least
+    right_lacks = (right.merged(LASTING_PERIODS).each - before) * difference < least
     higher_lacks = np.where(has_grown, right_lacks, left_lacks)
     lower_reaches = np.where(has_grown, (left.each >= after).any(axis=0), (right.each >= before).any(axis=0))
     is_temporary: NDArray[np.bool_] = right_lacks[-1] | higher_lacks[-1] | (higher_lacks.any(axis=0) & lower_reaches)

@@ -19,13 +19,12 @@ from ingest.releases.analysis.call_summary import (
 )
 from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, FunctionCost
 from ingest.releases.analysis.memory import memory_sentence
+from ingest.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
 from ingest.text.chat_text import Escape
 from ingest.text.units import counted
 
 #: Maximum number of routes and tasks that a paragraph describes.
 MAX_DESCRIBED: Final = 5
-#: A function that used to cost less than this fraction is mentioned if it runs in every call.
-_MOSTLY_NEW: Final = 0.25
 #: Display names of sample types, as used after "44 % of".
 _RESOURCES: Final = {
     "cpu": "CPU",
@@ -88,7 +87,7 @@ def further_causes(comparison: Comparison) -> list[FunctionChange]:
     def is_explained(cost: FunctionCost | None) -> bool:
         if cost is None:
             return bool(traced)
-        if cost.is_everywhere and cost.left_ns < _MOSTLY_NEW * cost.right_ns:
+        if cost.is_everywhere and cost.left_ns < MOSTLY_NEW_FRACTION * cost.right_ns:
             return any(one.handler == WHOLE_SERVICE for one in traced)
         return (cost.site is not None and cost.site.function in sites) or any(
             one.handler in cost.handlers for one in traced

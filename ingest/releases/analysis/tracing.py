@@ -9,9 +9,15 @@ from typing import Final
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
-from ingest.releases.analysis.durations import MIN_CHANGE, MIN_NS
 from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
+from ingest.releases.analysis.thresholds import (
+    MIN_DURATION_CHANGE,
+    MIN_DURATION_NS,
+    MIN_NOTED_DURATION_FACTOR,
+    MIN_UNEVEN_GROWTH_FACTOR,
+    REPORTED_WAIT_FRACTION,
+)
 from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_waits
 
 #: Returns a handler's stacks for a measure, on the left and on the right side. Each call costs two queries.
@@ -19,14 +25,8 @@ StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
 _MAX_TRACED: Final = 10
-#: If all handlers got slower, a function is named only if it grew this many times as much as the rest.
-_UNEVEN: Final = 1.5
-#: A line's waiting is not the whole service's if this fraction of it is reported for single handlers.
-_REPORTED: Final = 0.8
 _TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
 _EVEN_RISE: Final = "The CPU time grew across the service; a slower machine can cause that too."
-#: A handler that lasts this many times as long, beyond the others, is never passed in silence.
-_NOTED_FACTOR: Final = 2.0
 _UNEXPLAINED: Final = "it lasts much longer, but no line of your code explains that; a busy host can"
 _BUSY_HOST: Final = (
     "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
@@ -88,14 +88,16 @@ def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
     short, long = (one.left, one.right)[::sign]
     pairs = (short.duration_ns, long.duration_ns), (short.median_ns, long.median_ns)
     return has_longer_tail(short, long, host_factor) or any(
-        before and after and after - host_factor * before >= max(MIN_NS, MIN_CHANGE * host_factor * before)
+        before
+        and after
+        and after - host_factor * before >= max(MIN_DURATION_NS, MIN_DURATION_CHANGE * host_factor * before)
         for before, after in pairs
     )
 
 
 def _is_only_much_longer(one: HandlerChange, host_factor: float) -> bool:
     before, after = (side.duration_ns or 0.0 for side in (one.left, one.right))
-    return one.sizes.keys() <= {*_TIMES} and after >= _NOTED_FACTOR * host_factor * before
+    return one.sizes.keys() <= {*_TIMES} and after >= MIN_NOTED_DURATION_FACTOR * host_factor * before
 
 
 def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:
@@ -114,7 +116,7 @@ def _repeats_wait(service: HandlerChange, others: Sequence[HandlerChange], read:
         return one.right.calls * sum(ns for path, ns in wall.items() if path.own == cause.site)
 
     reported_ns = sum(wait_ns(one) for one in others if one.causes.get(Measure.DURATION) == cause)
-    return reported_ns >= _REPORTED * wait_ns(service)
+    return reported_ns >= REPORTED_WAIT_FRACTION * wait_ns(service)
 
 
 def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: StackReader) -> HandlerChange | None:
@@ -141,7 +143,9 @@ def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Ca
             cause = failure_cause(before, after)
         else:
             before, after = without_imports(before), without_imports(after)
-            site = grown_line(before, after, _UNEVEN * one.right.cpu_ns / one.left.cpu_ns if is_common else 1.0)
+            site = grown_line(
+                before, after, MIN_UNEVEN_GROWTH_FACTOR * one.right.cpu_ns / one.left.cpu_ns if is_common else 1.0
+            )
             cause = cause_at(site, after) if site else None
         if cause is not None:
             yield measure, cause

@@ -7,24 +7,22 @@ A thread that waits for a server or a lock spends the added time on a few lines 
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.releases.analysis.call_changes import MeanCall
 from ingest.releases.analysis.code_lines import CodePath, PathValues
-from ingest.releases.analysis.durations import MAX_HOST_FACTOR, MIN_CHANGE, MIN_TAIL_CHANGE
-
-#: A line blocks if its wall time is this many times its CPU time. The factor rises to the second value with the
-#: line's share of the handler's CPU time, because an overloaded host adds all its delay to a line that has all of it.
-_BLOCKING, _BLOCKING_IF_HOT = 15.0, 150.0
-#: The CPU time that a line may have used without being sampled.
-_UNSAMPLED_NS: Final = 20e6
-#: This many blocking functions must account for half of the added duration.
-_MAX_FUNCTIONS: Final = 3
-#: Outside application code, calls also wait for thread pools and the GIL. Only a longer wait per call counts there.
-_MIN_LIBRARY_NS: Final = 100e6
-#: Without stacks, the added waiting must be this many times the CPU time of the whole call.
-_TIMES_CPU: Final = 5.0
+from ingest.releases.analysis.thresholds import (
+    BLOCKING_FACTOR,
+    HOT_BLOCKING_FACTOR,
+    MAX_BLOCKING_FUNCTIONS,
+    MAX_HOST_FACTOR,
+    MIN_DURATION_CHANGE,
+    MIN_LIBRARY_WAIT_NS,
+    MIN_TAIL_CHANGE,
+    MIN_WAIT_TO_CPU_FACTOR,
+    UNSAMPLED_NS,
+)
 
 
 class TimedCall(NamedTuple):
@@ -49,26 +47,30 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
     if added_ns <= 0:
         return None
     if not long.wall:
-        least_ns = max(short.wait_ns * ((1 + MIN_CHANGE) * host_factor - 1), _TIMES_CPU * long.mean.cpu_ns)
+        least_ns = max(
+            short.wait_ns * ((1 + MIN_DURATION_CHANGE) * host_factor - 1), MIN_WAIT_TO_CPU_FACTOR * long.mean.cpu_ns
+        )
         return {} if added_ns >= least_ns else None
-    floor_ns = _UNSAMPLED_NS / long.mean.calls
+    floor_ns = UNSAMPLED_NS / long.mean.calls
     all_cpu_ns = sum(long.cpu.values()) + floor_ns
 
     def least_wall_ns(path: CodePath) -> float:
         cpu_ns = long.cpu.get(path, 0.0) + long.cpu.get(path._replace(is_collection=True), 0.0)
-        return max(_BLOCKING * (cpu_ns + floor_ns), _BLOCKING_IF_HOT * cpu_ns * cpu_ns / all_cpu_ns)
+        return max(BLOCKING_FACTOR * (cpu_ns + floor_ns), HOT_BLOCKING_FACTOR * cpu_ns * cpu_ns / all_cpu_ns)
 
     blocking = {one: ns for one, ns in long.wall.items() if ns >= least_wall_ns(one)}
     before, after = _by_functions(short.wall), _by_functions(blocking)
     growth = {one: after[one] - before[one] for one in after}
-    grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else _MIN_LIBRARY_NS)]
-    grown = sorted(grown, key=growth.__getitem__)[-_MAX_FUNCTIONS:]
+    grown = [one for one in growth if growth[one] > (0 if one[0] != NO_SITE.function else MIN_LIBRARY_WAIT_NS)]
+    grown = sorted(grown, key=growth.__getitem__)[-MAX_BLOCKING_FUNCTIONS:]
     was, now = (sum(side[one] for one in grown) for side in (before, after))
     # The rest of the call shows the state of the host too, even if there is no other handler.
     rest_before, rest_after = sum(short.wall.values()) - was, sum(long.wall.values()) - now
-    rest_factor = (rest_after + _BLOCKING * floor_ns) / (rest_before + _BLOCKING * floor_ns)
+    rest_factor = (rest_after + BLOCKING_FACTOR * floor_ns) / (rest_before + BLOCKING_FACTOR * floor_ns)
     host_factor = max(host_factor, min(rest_factor, MAX_HOST_FACTOR))
-    is_beyond_host = now >= (1 + MIN_CHANGE) * host_factor * was or has_longer_tail(short.mean, long.mean, host_factor)
+    is_beyond_host = now >= (1 + MIN_DURATION_CHANGE) * host_factor * was or has_longer_tail(
+        short.mean, long.mean, host_factor
+    )
     if 2 * (now - was) < added_ns or not is_beyond_host:
         return None
     return {one: ns for one, ns in blocking.items() if _functions(one) in grown}
