@@ -23,6 +23,16 @@ CALLS = ProfileSchema("calls", (("calls", _COUNT), ("duration", _NS)))
 CALL_DURATIONS = CALLS._replace(name="call_durations")
 CALL_FAILURES = ProfileSchema("call_failures", (("failures", _COUNT), ("duration", _NS)))
 CALL_SAMPLES = ProfileSchema("call_samples", (("wall", _NS), ("cpu", _NS), ("calls", _COUNT)))
+#: Samples that were sent before it was known that their call or run would be counted, sent again with its count.
+CALL_BACKLOG = ProfileSchema(
+    "call_backlog", (("backlog_wall", _NS), ("backlog_cpu", _NS), ("backlog_queries", _COUNT), ("backlog_sql", _NS))
+)
+#: One snapshot per upload. It is no gauge, because the server would extend it over the uploads that have no calls.
+RUNNING_CALLS = ProfileSchema("running_calls", (("samples", _COUNT),))
+DEATHS = ProfileSchema("process_deaths", (("deaths", _COUNT), ("last_stacks", _COUNT)))
+RUNS = ProfileSchema(
+    "runs", (("runs", _COUNT), ("duration", _NS), ("run_cpu", _NS), ("queries", _COUNT), ("peak_memory", _BYTES))
+)
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
@@ -34,6 +44,14 @@ EXCEPTIONS = ProfileSchema("exceptions", (("exceptions", _COUNT),))
 ALLOCATIONS = ProfileSchema("memory", (("alloc_space", _BYTES), ("alloc_objects", _COUNT)), _SPACE)
 IN_USE = ProfileSchema("memory", (("inuse_space", _BYTES), ("inuse_objects", _COUNT)), _SPACE, is_gauge=True)
 PEAK = ProfileSchema("memory", (("inuse_peak_space", _BYTES),), _SPACE, is_gauge=True)
+#: Not in bytes, because a server takes any gauge in bytes for memory that the service uses.
+MEMORY_LIMIT = ProfileSchema(
+    "memory_limit", (("inuse_limit", "kibibytes"), ("inuse_working_set", "kibibytes")), is_gauge=True
+)
+
+#: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
+STILL_RUNNING: LabelPairs = (("call_state", "running"),)
+STREAM_KIND, RUN_KIND = ("call_kind", "stream"), ("call_kind", "run")
 
 GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
 NATIVE_THREADS: Frame = ("[native threads]", "", 0)
