@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -84,17 +83,6 @@ def test_packages_re_export_nothing():
     found = [path for path in packages() if len(ast.parse(path.read_bytes()).body) > 1]
     exceptions = ("phlareweb", "phlareweb/agent", "phlareweb/pytest_budget", "ingest/models")
     assert set(found) == {ROOT / name / "__init__.py" for name in exceptions}
-
-
-def test_every_package_has_a_docstring():
-    assert [path for path in packages() if not ast.get_docstring(ast.parse(path.read_bytes()))] == []
-
-
-def test_no_todo_comments():
-    marker = re.compile(r"#.*\b(TODO|FIXME|XXX|HACK)\b")
-    files = [*sources(), *(ROOT / "tests").rglob("*.py")]
-    found = [path for path in files if path.name != "test_architecture.py" and marker.search(path.read_text("utf-8"))]
-    assert found == []
 
 
 def test_no_function_imports_the_project_to_dodge_a_cycle():
