@@ -26,6 +26,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import whole
 from ingest.releases.analysis.summary import sentence
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168
@@ -118,7 +119,7 @@ def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Ho
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
     now = profiles.selection(one, matchers, found.hours)
-    changed = slower(whole(profiles.querier.compare(before, now, MIN_POINTS / 100)))
+    changed = slower(whole(FunctionComparer(profiles.querier).compare(before, now, MIN_POINTS / 100)))
     cause = "" if changed is None else f" {sentence(changed, one, MIN_POINTS / 100)}"
     path = difference(before, now) if changed is None else explore(now, function=changed.findings[0].function)
     last_week = weeks[-HOURS_OF_WEEK - _HOURS_OF_DAY : -HOURS_OF_WEEK]

@@ -6,9 +6,11 @@ import itertools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from typing import Any, Protocol
 
 import msgspec
 
+from ingest.profiles.comparison_side import Side
 from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
@@ -27,7 +29,6 @@ from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighted_sum import scaled
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.fanout import FanoutResult, QueryFanout
-from ingest.querier.memory_comparison import with_memory_change
 from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.periods import merge_periods, periods_request
@@ -70,7 +71,6 @@ from ingest.query_executor.messages import (
     distinct_labels,
 )
 from ingest.query_executor.slices import merged_profiles
-from ingest.releases.analysis.comparison import Comparison, Side, compare
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
 
@@ -88,6 +88,12 @@ class _MergedProfile:
     unit: float = 1.0  #: factor that converts the profile's values to result units
 
 
+class _Comparer(Protocol):
+    def compare(
+        self, left: Selection, right: Selection, smallest_change: float, by_shares: bool
+    ) -> QueryResult[Any]: ...
+
+
 class Querier:
     """Runs queries. Thread-safe; one per process."""
 
@@ -98,14 +104,16 @@ class Querier:
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
         both: PairRunner = in_turn,
+        comparer_of: Callable[[Querier], _Comparer] | None = None,
     ) -> None:
         """Create the querier.
 
         ``names`` is the symbol lookup that resolves native addresses to function names. Without a lookup, native frames
-        that were not symbolized at ingestion are shown as addresses.
+        that were not symbolized at ingestion are shown as addresses. ``comparer_of`` implements :meth:`compare`.
         """
         self.both = both  #: for callers too, such as those that read both sides of a comparison
         self._names = names
+        self._comparer_of = comparer_of
         self._fanout = fanout
         self._limits_of = limits_of
         self._now_ms = now_ms
@@ -140,7 +148,9 @@ class Querier:
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
         """Return a querier that has the same limits but reads the blocks of a different catalogue."""
-        return Querier(self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms)
+        return Querier(
+            self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms, comparer_of=self._comparer_of
+        )
 
     def bounds(self, sel: Selection) -> tuple[int, int]:
         """Return the part of the selection's time range that the tenant limits allow, with both ends inclusive.
@@ -220,17 +230,27 @@ class Querier:
 
     def compare(
         self, left: Selection, right: Selection, smallest_change: float, by_shares: bool = False
-    ) -> QueryResult[Comparison]:
-        """Return the functions that changed between two selections, and identify the functions that caused the changes.
+    ) -> QueryResult[Any]:
+        """Compare the functions of two selections, for users of the shell. See ``FunctionComparer.compare``."""
+        if self._comparer_of is None:
+            raise NotImplementedError("this querier was created without a comparer")
+        return self._comparer_of(self).compare(left, right, smallest_change, by_shares)
 
-        Both selections must have the same tenants. Differences are tested for statistical significance. A change in a
-        function's share is ignored if it is below ``smallest_change``. Whole profiles are compared, regardless of
-        sample filters. Memory in use is also compared per process, in bytes. With ``by_shares``, only shares count.
-        """
-        before, after = self.both(lambda: self._side(left), lambda: self._side(right))
-        compared = compare(before.value, after.value, smallest_change, by_shares)
-        result = QueryResult(compared, together([before.sources, after.sources]), before.profiles + after.profiles)
-        return result if by_shares else with_memory_change(self, left, right, result)
+    def comparison_side(self, sel: Selection) -> QueryResult[Side]:
+        """Fetch the data for one side of a comparison. The step size depends on how much of the range has profiles."""
+        start_ms, end_ms = self._bounds(sel, required=True)
+        step_ms = first_step_ms(start_ms, end_ms)
+        activity, reports = Activity(step_ms, 0), []
+        if not sel.is_gauge:
+            # A point covers the step that ends at it.
+            steps = replace(sel, start_ms=start_ms + step_ms - 1, end_ms=end_ms)
+            points = self.profile_counts(steps, step_ms, PROCESS_LABELS)
+            activity, reports = activity_of(points.value, step_ms), [points.sources]
+        merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
+        found = merged.found
+        sums = sums_of(found.replies, merged.weight)
+        side = Side(merged.profile, sums, found.rows, merged.unit, activity.process_ms, sel.is_gauge)
+        return QueryResult(side, together([*reports, found.sources]), found.rows)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""
@@ -404,22 +424,6 @@ class Querier:
         points = [point for reply in found.replies for point in reply.points]
         heatmap = merge_heatmap(points, floors, bounds[0], step_ms, limit)
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
-
-    def _side(self, sel: Selection) -> QueryResult[Side]:
-        """Fetch the data for one side of a comparison. The step size depends on how much of the range has profiles."""
-        start_ms, end_ms = self._bounds(sel, required=True)
-        step_ms = first_step_ms(start_ms, end_ms)
-        activity, reports = Activity(step_ms, 0), []
-        if not sel.is_gauge:
-            # A point covers the step that ends at it.
-            steps = replace(sel, start_ms=start_ms + step_ms - 1, end_ms=end_ms)
-            points = self.profile_counts(steps, step_ms, PROCESS_LABELS)
-            activity, reports = activity_of(points.value, step_ms), [points.sources]
-        merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
-        found = merged.found
-        sums = sums_of(found.replies, merged.weight)
-        side = Side(merged.profile, sums, found.rows, merged.unit, activity.process_ms, sel.is_gauge)
-        return QueryResult(side, together([*reports, found.sources]), found.rows)
 
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
         """Return the merged rows and the fan-out result. ``nodes``, if set, is the maximum number of nodes to be

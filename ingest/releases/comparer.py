@@ -18,6 +18,7 @@ from ingest.releases.analysis.counted import with_calls
 from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
 from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
 from ingest.releases.calls.steps import step_length_ms, with_profiles
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_SECOND
 
@@ -28,10 +29,10 @@ _MARGIN_MS: Final = 60 * MS_PER_SECOND
 
 
 class Comparer(Protocol):
-    """Compares two selections. A plain :class:`Querier` implements this by comparing functions only."""
+    """Compares two selections. A :class:`FunctionComparer` implements this by comparing functions only."""
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
-        """See :meth:`Querier.compare`."""
+        """See :meth:`FunctionComparer.compare`."""
 
 
 class PerCallComparer:
@@ -43,14 +44,15 @@ class PerCallComparer:
     def __init__(self, querier: Querier, counts: CallCounts) -> None:
         self._querier = querier
         self._counts = counts
+        self._functions = FunctionComparer(querier)
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Return the handlers and functions that changed."""
         if right.profile_type is None or not right.profile_type.is_cpu_time:
-            return self._querier.compare(left, right, smallest_change)
+            return self._functions.compare(left, right, smallest_change)
         log = QueryLog()
         sides = [self._narrowed(one, log) for one in (left, right)]
-        by_function = self._querier.compare(sides[0], sides[1], smallest_change)
+        by_function = self._functions.compare(sides[0], sides[1], smallest_change)
         found = log.value(by_function)
         try:
             calls = self._call_comparer(sides, log)

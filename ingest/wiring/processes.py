@@ -65,6 +65,7 @@ from ingest.querier.ports import MinimizedReads
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.releases.detection import Releases
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
@@ -302,7 +303,9 @@ def _build_querier() -> Querier:
         get_catalogue().deletions,
         RollupQuerier(OrmRollups(), blocks_bucket(), config.rollup_labels),
     )
-    return Querier(gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names(), at_once)
+    return Querier(
+        gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names(), at_once, FunctionComparer
+    )
 
 
 def get_history() -> History:

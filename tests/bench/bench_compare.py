@@ -11,7 +11,8 @@ import json
 import random
 import time
 
-from ingest.releases.analysis.comparison import Side, compare
+from ingest.profiles.comparison_side import Side
+from ingest.releases.analysis.comparison import compare
 from tests.support.comparing.recorded_load import recorded_load
 
 RUNS = 100

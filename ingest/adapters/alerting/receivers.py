@@ -19,9 +19,10 @@ from ingest.adapters.alerting.receiver_records import (
 )
 from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.adapters.write_path.metrics import count_message
+from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import UnavailableError
-from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict, SideSize
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.detection import Release
 from ingest.releases.notification import message_of
 from ingest.releases.status import ReleaseStatus

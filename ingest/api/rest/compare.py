@@ -17,6 +17,7 @@ from ingest.api.rest.view import ApiView
 from ingest.querier.types import Selection
 from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
 from ingest.releases.analysis.documents import comparison_document
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_comparer
 
@@ -201,7 +202,7 @@ class CompareView(ApiView):
         left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))
         smallest_change = query["smallest_change"] / 100
         if query["method"] == "shares":
-            result = processes.get_querier().compare(left, right, smallest_change, by_shares=True)
+            result = FunctionComparer(processes.get_querier()).compare(left, right, smallest_change, by_shares=True)
         else:
             result = get_comparer().compare(left, right, smallest_change)
         return self.result_response(

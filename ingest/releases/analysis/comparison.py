@@ -13,9 +13,9 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.calls import Handler
-from ingest.profiles.function_sums import FunctionSums, by_instance, by_step
+from ingest.profiles.comparison_side import Side, SideSize
+from ingest.profiles.function_sums import by_instance, by_step
 from ingest.profiles.stacks.call_sites import CallSite
-from ingest.profiles.stacks.columns import StackProfile
 from ingest.releases.analysis.call_changes import HandlerChange, UncomparedHandler
 from ingest.releases.analysis.causes import causes, is_relocated
 from ingest.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
@@ -50,36 +50,6 @@ class ChangeKind(StrEnum):
     GREW = "grew"
     SHRANK = "shrank"
     GONE = "gone"
-
-
-@dataclass(frozen=True, slots=True)
-class Side:
-    """One side of a comparison: the profiles that one query selected."""
-
-    merged: StackProfile
-    sums: Sequence[FunctionSums]
-    profiles: int
-    unit: float = 1.0  #: scale factor for the values
-    process_ms: int = 0  #: the time for which each process has profiles, summed over the processes; 0 if unknown
-    is_gauge: bool = False
-
-    @property
-    def whole(self) -> int:
-        """Sum of all values."""
-        return int(self.merged.node_self.sum())
-
-    @property
-    def size(self) -> SideSize:
-        """The number of profiles and their scaled total."""
-        return SideSize(self.profiles, self.whole if self.unit == 1 else round(self.whole * self.unit))
-
-
-@dataclass(frozen=True, slots=True)
-class SideSize:
-    """The number of profiles of one side, and their total value."""
-
-    profiles: int
-    total: int  #: sum of all profiles; for gauges, the average over the range
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from ingest.profiles.labels.labels import row_labels
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.reports.report import Report, Reporter
 from ingest.reports.usage import Period
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
@@ -51,4 +52,6 @@ class Fortnight:
         """Return the report of the last week."""
         source = querier or MemoryQuerier(self.rows, self.end_ms)
         week = Period.of(self.end_ms - MS_PER_WEEK, self.end_ms)
-        return Reporter(source, source, self.tenant, "version", (), lambda: has_time).report(service, week)
+        return Reporter(source, FunctionComparer(source), self.tenant, "version", (), lambda: has_time).report(
+            service, week
+        )

@@ -14,9 +14,9 @@ import numpy as np
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
+from ingest.profiles.comparison_side import Side
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.stacks.columns import StackProfile
-from ingest.releases.analysis.comparison import Side
 from tests.support.profiles.stack_model import build_profile, node_path, plain
 
 RECORDING = Path(__file__).resolve().parents[2] / "recordings" / "varying_load.parquet"

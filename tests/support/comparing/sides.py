@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
+from ingest.profiles.comparison_side import Side
 from ingest.profiles.function_sums import FunctionSums
-from ingest.releases.analysis.comparison import Side
 from tests.support.profiles.stack_model import build_profile, plain
 
 Stacks = Mapping[str, int]

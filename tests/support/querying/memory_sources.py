@@ -19,6 +19,7 @@ from ingest.query_executor.messages import (
     encode_reply,
     encode_request,
 )
+from ingest.releases.function_comparer import FunctionComparer
 from ingest.storage.head.head import Head
 from tests.support.storage.pushes import Group, push
 
@@ -64,4 +65,5 @@ class MemorySources:
 
     def querier(self, limits: Limits | None = None) -> Querier:
         chosen = limits if limits is not None else Limits()
-        return Querier(QueryFanout(self, self, self, 1.0, max_blocks=100), lambda tenant: chosen, lambda: NOW_MS)
+        fanout = QueryFanout(self, self, self, 1.0, max_blocks=100)
+        return Querier(fanout, lambda tenant: chosen, lambda: NOW_MS, comparer_of=FunctionComparer)

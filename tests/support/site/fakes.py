@@ -20,6 +20,7 @@ from ingest.inbox.documents import decode_document, encode_document
 from ingest.inbox.types import Cause, HourCount, LatestPush
 from ingest.inbox.types import Row as InboxRow
 from ingest.metrics.sent_samples import SentSamples
+from ingest.profiles.comparison_side import Side
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -48,7 +49,6 @@ from ingest.querier.types import (
     UnavailableError,
 )
 from ingest.query_executor.progress import Progress
-from ingest.releases.analysis.comparison import Comparison, compare
 from tests.support.comparing.sides import side
 from tests.support.profiles.stack_model import Location, Stack, build_profile, plain
 
@@ -315,13 +315,11 @@ class MemoryQuerier:
         profiles = [_merged(rows) for rows in sides]
         return self._result(build_diff(profiles[0], profiles[1], max_nodes), sum(map(len, sides)))
 
-    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
-        """Compare two selections, treating each profile as one step of a single instance."""
-        rows = [
-            sorted(self._rows("compare", sel, smallest_change), key=lambda row: row.time_ms) for sel in (left, right)
-        ]
-        sides = [side([{";".join(stack): value for stack, value in row.stacks.items()} for row in one]) for one in rows]
-        return self._result(compare(sides[0], sides[1], smallest_change), sum(map(len, rows)))
+    def comparison_side(self, sel: Selection) -> QueryResult[Side]:
+        """Treat each profile as one step of a single instance."""
+        rows = sorted(self._rows("comparison_side", sel), key=lambda row: row.time_ms)
+        steps = [{";".join(stack): value for stack, value in row.stacks.items()} for row in rows]
+        return self._result(side(steps), len(rows))
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         rows = list(self._rows("merge_by_name", sel, max_nodes))

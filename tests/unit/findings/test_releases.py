@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from ingest.findings.releases import ReleaseAssessment, judge_releases
+from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryResult, SourceReport, TimeSeries
-from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
+from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.releases.detection import Release
 
 MINUTE_MS = 60_000

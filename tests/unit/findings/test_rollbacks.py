@@ -8,8 +8,8 @@ from ingest.findings.findings import Finding, FindingKind
 from ingest.findings.releases import ReleaseAssessment
 from ingest.findings.rollbacks import judge_rollbacks, replacing, withdraw
 from tests.support.querying.memory_sources import NOW_MS, TENANT
-from tests.unit.attention.test_releases import CPU
-from tests.unit.performance.test_overview import Fleet, rolled_back
+from tests.unit.findings.test_releases import CPU
+from tests.unit.service_stats.test_overview import Fleet, rolled_back
 
 
 def findings(fleet: Fleet) -> list[Finding]:

@@ -14,7 +14,7 @@ from ingest.querier.types import QueryResult, SourceReport, UnavailableError
 from ingest.releases.detection import Releases
 from tests.support.findings.tenant import CPU, HourlySums, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
-from tests.unit.attention.test_releases import SLOWER
+from tests.unit.findings.test_releases import SLOWER
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 #: The time of the last analysis: half past the hour, so the current hour ends 30 minutes later.

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
+from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryResult, Selection, SourceReport, TimeSeries
-from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
+from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.releases.detection import Release
 from ingest.releases.notification import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
 from ingest.text.chat_text import escape_for

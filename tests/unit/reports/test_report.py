@@ -16,7 +16,7 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.support.site.fakes import MemoryQuerier
-from tests.unit.performance.test_overview import rolled_back
+from tests.unit.service_stats.test_overview import rolled_back
 
 
 def written(report: Report, price: float = 0.0) -> Document:
@@ -191,7 +191,7 @@ def test_report_without_time_for_comparisons_does_not_claim_no_change() -> None:
 
 def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
     class Tired(MemoryQuerier):
-        def compare(self, *_sides: object) -> None:
+        def comparison_side(self, _sel: object) -> None:
             raise UnavailableError("No answer in time.")
 
     fortnight = Fortnight().release("shop", 50)

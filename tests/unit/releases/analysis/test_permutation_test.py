@@ -6,7 +6,8 @@ import random
 
 import pytest
 
-from ingest.releases.analysis.comparison import Side, compare
+from ingest.profiles.comparison_side import Side
+from ingest.releases.analysis.comparison import compare
 from ingest.releases.analysis.significance import fisher_p_value
 from tests.support.comparing.recorded_load import recorded_load
 

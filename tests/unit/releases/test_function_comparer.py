@@ -13,6 +13,7 @@ from ingest.querier.ports import CanDoWithout
 from ingest.querier.types import Selection
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.releases.analysis.comparison import ComparisonVerdict
+from ingest.releases.function_comparer import FunctionComparer
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
@@ -49,7 +50,7 @@ def _release(release: str) -> Selection:
 
 
 def test_replicas_count_once_and_the_cause_is_named() -> None:
-    result = _filled(MemorySources()).querier().compare(_release("1"), _release("2"), 0.01)
+    result = FunctionComparer(_filled(MemorySources()).querier()).compare(_release("1"), _release("2"), 0.01)
     found = result.value
     assert (found.verdict, found.findings[0].function, found.findings[0].is_certain) == (
         ComparisonVerdict.SLOWER, "load_tax", True,
@@ -60,6 +61,6 @@ def test_replicas_count_once_and_the_cause_is_named() -> None:
 
 
 def test_ingester_of_an_older_version_makes_the_comparison_inconclusive() -> None:
-    found = _filled(OlderSources()).querier().compare(_release("1"), _release("2"), 0.01).value
+    found = FunctionComparer(_filled(OlderSources()).querier()).compare(_release("1"), _release("2"), 0.01).value
     assert (found.verdict, "older version" in found.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert found.findings[0].function == "load_tax"
