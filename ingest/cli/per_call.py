@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
+from ingest.calls.rows import MEAN_TITLES, ROUGH_NOTE, HandlerCost
 from ingest.cli.output import amount, counted, print_json, printable, share, table
 from ingest.cli.server import Server
-from ingest.profiles.call_rows import ROUGH_NOTE, HandlerCost
 
 
 def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:
@@ -43,7 +43,7 @@ def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json
 def _handlers(handlers: list[HandlerCost], release: dict[str, Any] | None) -> str:
     change = printable(f"from {release['before']} to {release['value']}") if release else ""
     rows = [[*one.figures, one.title, one.change_text] for one in handlers]
-    return table(["calls/s", "CPU", "waiting", "queries", "route or task", change], rows, right=range(4))
+    return table(["calls/s", *MEAN_TITLES, "route or task", change], rows, right=range(1 + len(MEAN_TITLES)))
 
 
 def _functions(top: dict[str, Any], basis: dict[str, Any]) -> str:

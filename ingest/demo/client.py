@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import SplitResult, urlencode, urlsplit
 
 from ingest.demo.schedule import NEW_RELEASES, RELEASE_STEP_SECONDS, Push
-from ingest.profiles.calls import CPU_TIME
+from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.suspects import DEMO_CLIENT
 from ingest.text.urls import InvalidUrlError, parse_address
 

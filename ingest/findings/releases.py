@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from ingest.calls.measures import Measure
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, difference, endpoint, explore, service_page
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -19,7 +20,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.releases.analysis.call_changes import HandlerChange, Measure
+from ingest.releases.analysis.call_changes import HandlerChange
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.summary import further_causes, sentence

@@ -19,7 +19,8 @@ from ingest.findings.thresholds import (
     RECOVERED_MINUTES,
     STALL_MINUTES,
 )
-from ingest.profiles.calls import CALL_LABELS, STALL_TIME, STALLS, Handler, handler_of
+from ingest.profiles.call_types import STALL_TIME, STALLS
+from ingest.profiles.calls import CALL_LABELS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType

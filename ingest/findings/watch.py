@@ -21,7 +21,7 @@ from ingest.findings.schedule import LONGEST_PAUSE_MS, SLICE_SECONDS, CheckKind,
 from ingest.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.findings.stalls import StallCheck
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
-from ingest.profiles.calls import STALLS
+from ingest.profiles.call_types import STALLS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher

@@ -1,41 +1,13 @@
-"""Defines the profile types for counts of calls, SQL queries and event-loop stalls, and the handler labels.
-
-A call is one request or one run of a task. Its handler is the route or task. Counts are stored as ordinary additive
-profiles, with the same labels as the process's CPU profile. Selectors, roll-ups, retention and deduplication therefore
-need no special handling for counts.
-"""
+"""The labels of calls. A call is one request or one run of a task, and its handler is the route or task."""
 
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector
+from ingest.profiles.labels.selector import Matcher, make_matcher, names_metrics, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.route_patterns import handler_title
-
-CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
-WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
-CALLS: Final = ProfileType("calls", "calls", "count", "", "")
-#: Wall time of the completed calls.
-CALL_DURATION: Final = ProfileType("calls", "duration", "nanoseconds", "", "")
-#: The calls and their wall time by bucket, see :mod:`ingest.profiles.durations`.
-BUCKET_CALLS: Final = ProfileType("call_durations", "calls", "count", "", "")
-BUCKET_DURATION: Final = ProfileType("call_durations", "duration", "nanoseconds", "", "")
-#: Failed calls. The leaf frame names the exception's class or the HTTP status.
-FAILURES: Final = ProfileType("call_failures", "failures", "count", "", "")
-#: The samples of the slowest and of some failed calls.
-SAMPLED_WALL: Final = ProfileType("call_samples", "wall", "nanoseconds", "", "")
-SAMPLED_CPU: Final = ProfileType("call_samples", "cpu", "nanoseconds", "", "")
-SAMPLED_CALLS: Final = ProfileType("call_samples", "calls", "count", "", "")
-QUERIES: Final = ProfileType("sql", "queries", "count", "", "")
-QUERY_DURATION: Final = ProfileType("sql", "duration", "nanoseconds", "", "")
-STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
-STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
-#: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
-MAIN_COUNTS: Final = (CALLS, BUCKET_CALLS, FAILURES, SAMPLED_WALL, QUERIES, STALL_TIME)
-COUNT_NAMES: Final = frozenset(one.name for one in MAIN_COUNTS)
 
 LABEL_ROUTE: Final = "route"
 LABEL_ENDPOINT: Final = "endpoint"  #: the route, as Datadog's profilers name it
@@ -43,14 +15,28 @@ LABEL_TASK: Final = "task"
 LABEL_QUEUE: Final = "queue"
 LABEL_METHOD: Final = "method"
 LABEL_VARIANT: Final = "variant"  #: splits a catch-all route, for example by Wagtail's page type
+LABEL_CALL_KIND: Final = "call_kind"  #: see :class:`ingest.calls.kinds.CallKind`
+LABEL_CALL_STATE: Final = "call_state"  #: set on the samples that were sent while their call was running
 #: The route of requests that reach no view. They are a mixture, so their cost depends on the traffic.
 NO_ROUTE: Final = "[no route]"
 #: The labels that can name a handler.
 NAMING_LABELS: Final = frozenset({LABEL_ROUTE, LABEL_ENDPOINT, LABEL_TASK})
 #: The sample labels that frameworks set during a call. All other labels of a count identify its process.
 CALL_LABELS: Final = frozenset(
-    {LABEL_ROUTE, "view", LABEL_ENDPOINT, LABEL_TASK, LABEL_QUEUE, LABEL_METHOD, LABEL_VARIANT}
+    {
+        LABEL_ROUTE,
+        "view",
+        LABEL_ENDPOINT,
+        LABEL_TASK,
+        LABEL_QUEUE,
+        LABEL_METHOD,
+        LABEL_VARIANT,
+        LABEL_CALL_KIND,
+        LABEL_CALL_STATE,
+    }
 )
+#: The labels to group by in order to tell handlers apart.
+HANDLER_LABELS: Final = tuple(sorted(CALL_LABELS - {LABEL_CALL_STATE}))
 
 
 class Handler(NamedTuple):
@@ -124,3 +110,11 @@ def parse_call_metrics(text: str) -> tuple[tuple[Matcher, ...], ...] | Rejection
             return Rejection(Reason.BAD_SELECTOR, f"line {number}: name a counter, such as http_requests_total")
         found.append(matchers)
     return tuple(found)
+
+
+def health_check_matcher(routes: str) -> Matcher | Rejection:
+    """Parse the ``health_check_routes`` setting."""
+    matcher = make_matcher(LABEL_ROUTE, "=~", routes)
+    if routes and isinstance(matcher, Matcher) and matcher.matches(""):
+        return Rejection(Reason.BAD_SELECTOR, "the expression matches the empty route, which all tasks have")
+    return matcher

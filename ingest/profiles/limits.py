@@ -154,6 +154,12 @@ class Limits:
     Used for services whose profiler does not count calls.
     """
 
+    health_check_routes: str = (
+        r"\^?/?(api/)?(v\d+/)?(-/|_*)(health(z|[-_]?check)?(/(live|ready|liveness|readiness|startup))?"
+        r"|livez|liveness|readyz?|readiness|alive|ping)_*/?\$?|/?grpc\.health\.v1\.Health/.*"
+    )
+    """A regular expression for the routes whose duration counts neither in verdicts nor in a service's percentiles."""
+
 
 DEFAULT_LIMITS = Limits()
 

@@ -11,15 +11,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from ingest.profiles.calls import (
-    BUCKET_CALLS,
-    BUCKET_DURATION,
-    FAILURES,
-    LABEL_METHOD,
-    LABEL_ROUTE,
-    LABEL_TASK,
-    LABEL_VARIANT,
-)
+from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, FAILURES
+from ingest.profiles.calls import LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType

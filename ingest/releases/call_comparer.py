@@ -2,41 +2,40 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import Final
 
 import numpy as np
 
+from ingest.calls.kinds import CallKind
+from ingest.calls.measures import MEASURE_TABLE, Measure
+from ingest.calls.reader import CallReader
+from ingest.calls.series import CallSource, CountedCalls
+from ingest.calls.totals import CallTotals
+from ingest.profiles.call_types import (
+    WALL_TIME,
+)
 from ingest.profiles.calls import (
-    BUCKET_CALLS,
-    BUCKET_DURATION,
-    CALL_DURATION,
-    FAILURES,
+    HANDLER_LABELS,
     LABEL_METHOD,
     LABEL_ROUTE,
     LABEL_VARIANT,
-    QUERIES,
-    QUERY_DURATION,
-    WALL_TIME,
     WHOLE_SERVICE,
     Handler,
     handler_of,
 )
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Labels, StackProfile
-from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.observations import INSTANCE_LABELS
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.analysis.call_changes import CallComparison, Measure
-from ingest.releases.analysis.call_totals import CallSide, CallTotals
+from ingest.releases.analysis.call_changes import CallComparison
+from ingest.releases.analysis.call_side import CallSide, merged
 from ingest.releases.analysis.code_lines import PathValues, compared_values
 from ingest.releases.analysis.counted import HandlerCpu
 from ingest.releases.analysis.mixtures import without_mix_changes
@@ -44,13 +43,6 @@ from ingest.releases.analysis.new_work import WorkSpread
 from ingest.releases.analysis.per_call import propose_changes
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.tracing import confirmed, with_causes, with_new_work
-from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
-from ingest.releases.calls.statistics import HANDLER_LABELS
-from ingest.releases.calls.steps import totals_by_type
-from ingest.releases.queries import QueryLog
-
-#: The types that a comparison needs besides calls, their duration and CPU time.
-COMPARED_TYPES: Final = (FAILURES, QUERIES, QUERY_DURATION)
 
 
 class CallComparer:
@@ -59,14 +51,14 @@ class CallComparer:
     def __init__(
         self,
         querier: Querier,
-        counts: CallCounts,
+        calls: CallReader,
         log: QueryLog,
         selections: Sequence[Selection],
         counted: Sequence[CountedCalls],
     ) -> None:
-        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with ``COMPARED_TYPES``."""
+        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with all measures."""
         assert selections[1].profile_type is not None
-        self._querier, self._counts, self._log = querier, counts, log
+        self._querier, self._calls, self._log = querier, calls, log
         self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
         # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
         differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
@@ -75,15 +67,21 @@ class CallComparer:
         self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
         numbers = {one: at for at, one in enumerate(self._handlers)}
         self._column: dict[Handler | None, int] = {one: numbers[one._replace(**self._ignored)] for one in self._known}
+        self._kinds = {
+            line.handler._replace(**self._ignored): line.kind
+            for side in counted
+            for line in side.series
+            if line.handler is not None and line.kind is not CallKind.ORDINARY
+        }
         self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
 
     def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
         """Judge each route and task."""
         left, right = self._sides
-        proposal = propose_changes(self._handlers, left, right, smallest_change)
+        proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
-            proposal = propose_changes(self._handlers, left, right, smallest_change)
+            proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         read = cache(self._stacks)
         found = confirmed(with_new_work(proposal, read, self._spread), read)
         found = without_mix_changes(found, proposal.mixtures, read)
@@ -96,7 +94,7 @@ class CallComparer:
         cpu_ns = np.zeros((2, len(self._handlers) + 1))
         for at, side in enumerate(self._counted):
             for one in side.series:
-                cpu_ns[at, self._column.get(one.handler, -1)] += np.sum(one.values.get(self._cpu, 0.0))
+                cpu_ns[at, self._column.get(one.handler, -1)] += 0.0 if one.cost is None else one.cost.sum()
         means = np.array([one.mean(Measure.CPU) for one in self._sides])
         return HandlerCpu(self._handlers, cpu_ns, np.array([one.calls for one in self._sides]), means)
 
@@ -118,50 +116,43 @@ class CallComparer:
     def _merged(self, selections: Iterable[Selection]) -> list[StackProfile]:
         return [self._log.value(self._querier.merge_by_location(sel)) for sel in selections]
 
-    def _types(self, duration: ProfileType) -> dict[Measure, ProfileType]:
-        return dict(zip(Measure, (FAILURES, self._cpu, QUERIES, duration, QUERY_DURATION), strict=True))
-
     def _column_of(self, labels: Labels) -> int:
         """Return the index of a series' handler, or -1 for work outside calls."""
         return self._column.get(handler_of(dict(labels), self._known), -1)
 
     def _side(self, sel: Selection, counted: CountedCalls) -> CallSide:
-        histograms = {}
-        if counted.source is CallSource.PROFILE:
-            kinds = BUCKET_CALLS, BUCKET_DURATION
-            calls, sums = self._log.value(totals_by_type(self._querier, sel, kinds, _length(sel), HANDLER_LABELS, True))
-            histograms = histograms_of(calls, sums, self._column_of)
+        is_profiled = counted.source is CallSource.PROFILE
+        histograms = self._log.value(self._calls.histograms(sel, self._column_of)) if is_profiled else {}
         steps, instances = self._totals(counted)
         return CallSide(
             steps,
-            instances if counted.source is CallSource.METRIC else steps.merged(1),
-            [histograms.get((at, 0), DurationHistogram()) for at in range(len(self._handlers))],
-            sum(float(one.values[self._cpu] @ one.covered) for one in counted.series if self._cpu in one.values),
+            merged(steps, 1) if is_profiled else instances,
+            [histograms.get(at, DurationHistogram()) for at in range(len(self._handlers))],
+            sum(float(line.cost @ line.covered) for line in counted.series if line.cost is not None),
             has_several_instances=max(counted.instances, len(instances.calls)) > 1,
         )
 
     def _with_instances(self, side: CallSide, sel: Selection, counted: CountedCalls) -> CallSide:
         if counted.instances <= 1:
             return side
-        by_instance = self._log.value(self._counts.of(sel, _length(sel), INSTANCE_LABELS, COMPARED_TYPES))
+        by_instance = self._log.value(self._calls.series(sel, _length(sel), INSTANCE_LABELS, list(Measure)))
         return side._replace(instances=self._totals(by_instance)[1])
 
     def _totals(self, counted: CountedCalls) -> tuple[CallTotals, CallTotals]:
         """Sum all series by step and by instance, using only the steps that have call counts."""
-        # Only a profiler that counts calls sends the other types. It sends no profile of a type whose total is 0.
-        has_all = all(one.source is CallSource.PROFILE for one in self._counted)
-        types, nothing = self._types(CALL_DURATION).values(), np.zeros(counted.steps)
-        shape = 1 + len(types), len(self._handlers)
-        steps = np.zeros((shape[0], counted.steps, shape[1]))
-        instances: dict[Labels, F64] = defaultdict(lambda: np.zeros(shape))
-        for one in counted.series:
-            if (at := self._column.get(one.handler)) is not None:
-                values = (one.values.get(kind, nothing) if has_all or kind == self._cpu else nothing for kind in types)
-                lines = np.array([one.calls, *values]) * one.covered
-                steps[:, :, at] += lines
-                instances[tuple(pair for pair in one.process if pair[0] in INSTANCE_LABELS)][:, at] += lines.sum(axis=1)
-        by_instance = np.reshape(list(instances.values()), (len(instances), *shape)).swapaxes(0, 1)
-        return CallTotals(*steps), CallTotals(*by_instance)
+        # Only a profiler that counts calls sends the other measures. It sends no profile of a type whose total is 0.
+        has_all = all(side.source is CallSource.PROFILE for side in self._counted)
+        measures = list(Measure) if has_all else [Measure.CPU]
+        lines = [line for line in counted.series if line.handler in self._column]
+        instances = [tuple(pair for pair in line.process if pair[0] in INSTANCE_LABELS) for line in lines]
+        row_of = {instance: row for row, instance in enumerate(dict.fromkeys(instances))}
+        by_step = CallTotals.zeros((counted.steps, len(self._handlers)), measures)
+        by_instance = CallTotals.zeros((len(row_of), len(self._handlers)), measures)
+        for line, instance in zip(lines, instances, strict=True):
+            column, covered = self._column[line.handler], line.totals.map(partial(np.multiply, line.covered))
+            by_step.add((slice(None), column), covered)
+            by_instance.add((row_of[instance], column), covered.map(np.sum))
+        return by_step, by_instance
 
     def _selecting(self, handler: Handler) -> tuple[tuple[Matcher, ...], list[bool]]:
         """Return the matchers for a handler or the whole service, and a mask of the handlers that they select."""
@@ -188,9 +179,11 @@ class CallComparer:
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
-        (matchers, is_chosen), kind = self._selecting(handler), self._types(WALL_TIME)[measure]
+        matchers, is_chosen = self._selecting(handler)
+        kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
         selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
-        return compared_values(self._merged(selections), (side.calls[is_chosen].sum() for side in self._sides))
+        profiles = [self._log.value(self._calls.stacks(sel)) for sel in selections]
+        return compared_values(profiles, (side.calls[is_chosen].sum() for side in self._sides))
 
 
 def _with_function(sel: Selection, function: str) -> Selection:

@@ -9,17 +9,19 @@ from typing import Final, Protocol
 
 import numpy as np
 
+from ingest.calls.measures import Measure
+from ingest.calls.reader import CallReader
+from ingest.calls.series import CallSource, CountedCalls
+from ingest.calls.steps import step_length_ms, with_profiles
 from ingest.querier.observations import STEPS, refined_step_ms
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.releases.analysis.call_changes import CallComparison
 from ingest.releases.analysis.comparison import Comparison
 from ingest.releases.analysis.counted import with_calls
-from ingest.releases.call_comparer import COMPARED_TYPES, CallComparer
-from ingest.releases.calls.counts import CallCounts, CallSource, CountedCalls
-from ingest.releases.calls.steps import step_length_ms, with_profiles
+from ingest.releases.call_comparer import CallComparer
 from ingest.releases.function_comparer import FunctionComparer
-from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_SECOND
 
 #: Profiles that are closer in time than this count as one observation.
@@ -41,9 +43,9 @@ class PerCallComparer:
     Thread-safe. All methods raise QueryRejectedError and UnavailableError.
     """
 
-    def __init__(self, querier: Querier, counts: CallCounts) -> None:
+    def __init__(self, querier: Querier, calls: CallReader) -> None:
         self._querier = querier
-        self._counts = counts
+        self._calls = calls
         self._functions = FunctionComparer(querier)
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
@@ -51,23 +53,23 @@ class PerCallComparer:
         if right.profile_type is None or not right.profile_type.is_cpu_time:
             return self._functions.compare(left, right, smallest_change)
         log = QueryLog()
-        sides = [self._narrowed(one, log) for one in (left, right)]
+        sides = [self._narrowed(sel, log) for sel in (left, right)]
         by_function = self._functions.compare(sides[0], sides[1], smallest_change)
-        found = log.value(by_function)
+        comparison = log.value(by_function)
         try:
             calls = self._call_comparer(sides, log)
             if isinstance(calls, str):
-                found = replace(found, why_not_per_call=calls)
+                comparison = replace(comparison, why_not_per_call=calls)
             else:
-                found = with_calls(found, calls.compare(smallest_change), calls, smallest_change)
+                comparison = with_calls(comparison, calls.compare(smallest_change), calls, smallest_change)
         except QueryRejectedError as error:
-            found = replace(found, why_not_per_call=str(error))
-        return replace(log.result(found), profiles=by_function.profiles)
+            comparison = replace(comparison, why_not_per_call=str(error))
+        return replace(log.result(comparison), profiles=by_function.profiles)
 
     def compare_calls(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[CallComparison]:
         """Return the same handlers as :meth:`compare`, without comparing functions. Both sides select CPU time."""
         log = QueryLog()
-        calls = self._call_comparer([self._narrowed(one, log) for one in (left, right)], log)
+        calls = self._call_comparer([self._narrowed(sel, log) for sel in (left, right)], log)
         return log.result(CallComparison(None, (), calls) if isinstance(calls, str) else calls.compare(smallest_change))
 
     def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
@@ -82,14 +84,14 @@ class PerCallComparer:
     def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""
         counted = self._querier.both(*(partial(self._counted, sel, log) for sel in sides))
-        if (without := next((one for one in counted if one.source is CallSource.NONE), None)) is not None:
+        if (without := next((side for side in counted if side.source is CallSource.NONE), None)) is not None:
             return without.problem
-        return CallComparer(self._querier, self._counts, log, sides, counted)
+        return CallComparer(self._querier, self._calls, log, sides, counted)
 
     def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
         step_ms = step_length_ms(sel, STEPS, 1)
-        found = log.value(self._counts.of(sel, step_ms, also=COMPARED_TYPES))
-        filled = int(np.count_nonzero(sum(one.calls for one in found.series)))
-        if 2 * filled < found.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
-            return log.value(self._counts.of(sel, finer_ms, also=COMPARED_TYPES))
-        return found
+        counted = log.value(self._calls.series(sel, step_ms, measures=list(Measure)))
+        filled = int(np.count_nonzero(sum(line.totals.calls for line in counted.series)))
+        if 2 * filled < counted.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
+            return log.value(self._calls.series(sel, finer_ms, measures=list(Measure)))
+        return counted

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
+from ingest.calls.measures import Measure
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
@@ -13,7 +14,6 @@ from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
-from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
 from ingest.releases.analysis.thresholds import ABSENT_SHARE
 from ingest.releases.comparer import Comparer
@@ -81,7 +81,11 @@ class Explanation:
         did not change for any route or task.
         """
         if handler := next((one for one in self.found.handlers or () if Measure.CPU in one.sizes), None):
-            return (handler.right.cpu_ns - handler.left.cpu_ns) * handler.right.calls / self.found.right.total
+            return (
+                (handler.right.mean(Measure.CPU) - handler.left.mean(Measure.CPU))
+                * handler.right.calls
+                / self.found.right.total
+            )
         return next((self.added_share(one) for one in self.functions if one.is_cause), None)
 
 

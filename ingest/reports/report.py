@@ -17,7 +17,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
-from ingest.releases.calls.costs import CallCosts, CallTable
+from ingest.releases.call_costs import CallCosts, CallTable
 from ingest.releases.comparer import Comparer
 from ingest.releases.detection import Release
 from ingest.reports.explanation import Explainer, Explanation

@@ -10,8 +10,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
+from ingest.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.findings.findings import call_table, difference, explore, per_call
-from ingest.profiles.call_rows import ROUGH_NOTE
 from ingest.profiles.calls import Handler
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
@@ -20,7 +20,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import is_own_file
 from ingest.querier.types import Selection
 from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
-from ingest.releases.calls.costs import CallTable
+from ingest.releases.call_costs import CallTable
 from ingest.reports.comparison_document import SHARES, comparison_section, comparison_summary, source_location
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.reports.pictures import Chart, Tick, flames, tick
@@ -254,7 +254,7 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
     ]
     release = calls.release
     changed = "" if release is None else f"From {style.escape(release.before)} to {style.escape(release.value)}"
-    figures = (Column(one, "number") for one in ("Calls per second", "CPU", "Waiting", "Queries"))
+    figures = (Column(title[0].upper() + title[1:], "number") for title in ("calls per second", *MEAN_TITLES))
     sentences = ["CPU time, waiting and queries are means per call.", *map(style.escape, calls.notes)]
     if any(one.is_rough for one in listed):
         sentences.append(ROUGH_NOTE)

@@ -13,9 +13,9 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
 
+from ingest.calls.steps import SHORT_PERIOD_MS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import Selection
-from ingest.releases.calls.steps import SHORT_PERIOD_MS
 from ingest.service_stats.reader import PageReader, including
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 

@@ -7,7 +7,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.profiles.calls import (
+from ingest.calls.measures import Measure
+from ingest.calls.summary import CallSummary
+from ingest.profiles.call_types import (
     CALL_DURATION,
     CALLS,
     CPU_TIME,
@@ -21,7 +23,6 @@ from ingest.profiles.calls import (
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.querier.types import Selection
-from ingest.releases.calls.statistics import CallStats
 from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration
 from ingest.service_stats.reader import PageReader
 from ingest.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
@@ -35,16 +36,16 @@ class CallBreakdown(NamedTuple):
     driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
 
 
-def read_breakdown(reader: PageReader, sel: Selection, stats: CallStats) -> CallBreakdown:
+def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary) -> CallBreakdown:
     """Split the mean duration of all selected calls, whose totals are ``stats``."""
-    calls, duration_ns = stats.calls, stats.duration_ns
+    calls, duration_ns = round(stats.calls), stats.total(Measure.DURATION)
     if reader.log.result(None).sources.resolution_ms:  # roll-ups have counted calls whose stacks are deleted
         calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
     if not calls:
         return CallBreakdown(0, [])
-    wall = stack_costs(reader.stacks(sel, WALL_TIME), CostKind.WAIT, calls)
-    cpu = stack_costs(reader.stacks(sel, CPU_TIME), CostKind.CPU, calls)
-    sql, queries = read_queries(reader, sel, calls) if stats.queries else ([], [])
+    wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
+    cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
+    sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
     return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries], driver_cpu_ns)
 
@@ -66,8 +67,8 @@ def read_exemplars(reader: PageReader, sel: Selection, least_ns: float) -> CallB
 
 def read_queries(reader: PageReader, sel: Selection, calls: int = 1) -> tuple[list[StackCost], list[StackCost]]:
     """Return the durations and the numbers of the SQL queries, divided by ``calls``."""
-    durations = stack_costs(reader.stacks(sel, QUERY_DURATION), CostKind.SQL, calls)
-    return durations, stack_costs(reader.stacks(sel, QUERIES), CostKind.QUERIES, calls)
+    durations = stack_costs(reader.call_stacks(sel, QUERY_DURATION), CostKind.SQL, calls)
+    return durations, stack_costs(reader.call_stacks(sel, QUERIES), CostKind.QUERIES, calls)
 
 
 def read_shares(reader: PageReader, sel: Selection, kind: ProfileType) -> list[StackCost]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from ingest.calls.reader import CallReader
+from ingest.calls.summaries import CallGroup
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.calls.statistics import CallStats, StatsKey, read_call_stats
-from ingest.releases.queries import QueryLog
 
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
 _MAX_LISTED: Final = 20
@@ -25,6 +26,7 @@ class PageReader:
     """A querier with a log of results. Every query may raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
+    calls: CallReader
     release_label: str  #: empty if releases are switched off
     log: QueryLog = field(default_factory=QueryLog)
 
@@ -41,21 +43,14 @@ class PageReader:
         """Return the merged stacks of one profile type, with files and lines."""
         return self.log.value(self.querier.merge_by_location(replace(sel, profile_type=kind)))
 
-    def stats(
-        self,
-        sel: Selection,
-        by: Sequence[str] = (),
-        by_handler: bool = False,
-        step_ms: int = 0,
-        skip: Collection[ProfileType] = (),
-    ) -> dict[StatsKey, CallStats]:
-        """Return the totals of calls, see :func:`read_call_stats`."""
-        return self.log.value(read_call_stats(self.querier, sel, by, by_handler, step_ms, skip))
+    def call_stacks(self, sel: Selection, kind: ProfileType) -> StackProfile:
+        """Like :meth:`stacks`, for finished calls only."""
+        return self.log.value(self.calls.stacks(replace(sel, profile_type=kind)))
 
 
-def release_of(key: StatsKey) -> str:
-    """Return the release of totals that are grouped by :attr:`PageReader.by_release`."""
-    return "".join(key.values[1:])
+def release_of(group: CallGroup) -> str:
+    """Return the release of calls that are grouped by :attr:`PageReader.by_release`."""
+    return "".join(group.values[1:])
 
 
 def narrowed(sel: Selection, *matchers: Matcher) -> Selection:

@@ -12,11 +12,15 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final
 
-from ingest.profiles.calls import CALL_DURATION, CALLS, COUNT_NAMES, CPU_TIME, QUERIES, QUERY_DURATION, Handler
+from ingest.calls.kinds import CallKind
+from ingest.calls.measures import Measure
+from ingest.calls.summaries import CallGroup
+from ingest.calls.summary import CallSummary
+from ingest.profiles.call_types import CALLS, COUNT_NAMES
+from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.releases.calls.statistics import CallStats
 from ingest.releases.current import CurrentRelease, current_in, current_releases
 from ingest.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
 from ingest.service_stats.memory import read_memory
@@ -68,17 +72,28 @@ class ServiceSummary:
     run_ms: int  #: the time that the totals cover, by which rates are divided
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
-    #: By release and handler. The handler is None for work outside calls, and if calls were not read by handler.
-    totals: Mapping[tuple[str, Handler | None], CallStats] = field(default_factory=dict)
+    calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
 
-    def stats(self, release: str) -> CallStats:
-        """Return the totals of a release's calls, or of all calls if ``release`` is empty."""
-        return sum((one for (name, _), one in self.totals.items() if one.calls and release in ("", name)), CallStats())
+    def summary(self, release: str) -> CallSummary:
+        """Return the calls of a release, or of all if it is empty. Streams and health checks have no durations here."""
+        parts = (
+            summary if group.kind.has_latency else summary.without_latency()
+            for group, summary in self.calls.items()
+            if release in ("", release_of(group))
+        )
+        return sum(parts, CallSummary())
 
-    def handlers(self, release: str) -> dict[Handler, CallStats]:
-        """Return the totals of each route and task that has calls in a release."""
-        pairs = ((handler, one) for (name, handler), one in self.totals.items() if name == release and one.calls)
-        return {handler: one for handler, one in pairs if handler is not None}
+    def handlers(self, release: str) -> dict[Handler, CallSummary]:
+        """Return the calls of each route and task in a release."""
+        handlers: dict[Handler, CallSummary] = {}
+        for group, summary in self.calls.items():
+            if group.handler is not None and release_of(group) == release:
+                handlers[group.handler] = handlers.get(group.handler, CallSummary()) + summary
+        return handlers
+
+    def kinds(self) -> dict[Handler | None, CallKind]:
+        """Return the routes and tasks that have calls of a special kind."""
+        return {group.handler: group.kind for group in self.calls if group.kind is not CallKind.ORDINARY}
 
     @property
     def deployments(self) -> list[tuple[int, str]]:
@@ -93,7 +108,7 @@ class ServiceSummary:
     @property
     def calls_per_second(self) -> float | None:
         """The rate of all releases together. None without call counts, or if the service ran only briefly."""
-        return self._per_ms(self.stats("").calls * MS_PER_SECOND) or None
+        return self._per_ms(self.summary("").calls * MS_PER_SECOND) or None
 
     @property
     def cores(self) -> float | None:
@@ -140,13 +155,16 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
 def with_calls(
     reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
 ) -> list[ServiceSummary]:
-    """Add the totals of their calls to services. Total durations and queries are read only ``by_handler``."""
-    skip = [sel.profile_type or CPU_TIME, *(() if by_handler else (CALL_DURATION, QUERIES, QUERY_DURATION))]
-    totals: dict[str, dict[tuple[str, Handler | None], CallStats]] = defaultdict(dict)
-    if any(CALLS in one.types.every for one in services):
-        for key, one in reader.stats(sel, reader.by_release, by_handler, skip=skip).items():
-            totals[key.values[0]][release_of(key), key.handler] = one
-    return [replace(one, totals=totals[one.name]) for one in services]
+    """Add their calls to services. Measures other than failures are read only ``by_handler``."""
+    measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
+    calls: dict[str, dict[CallGroup, CallSummary]] = defaultdict(dict)
+    if any(CALLS in service.types.every for service in services):
+        read = reader.calls.summaries(
+            sel, measures, by=reader.by_release, by_handler=by_handler, only_latency=not by_handler
+        )
+        for (group, _), summary in reader.log.value(read).items():
+            calls[group.values[0]][group] = summary
+    return [replace(service, calls=calls[service.name]) for service in services]
 
 
 def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, ProfileType]:

@@ -6,10 +6,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ingest.profiles.calls import CALLS
+import numpy as np
+
+from ingest.calls.measures import Measure
+from ingest.calls.summary import CallSummary
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import Selection
-from ingest.releases.calls.statistics import CallStats
 from ingest.service_stats.activity import HOURLY_MS
 from ingest.service_stats.reader import PageReader, release_of
 from ingest.service_stats.services import ServiceSummary
@@ -53,33 +56,48 @@ class TimeGrid:
 
 
 class CallTimeline:
-    """The totals of a selection by release and step. One read serves both the figures and the charts of a page."""
+    """The calls of a selection by release and step. One read serves both the figures and the charts of a page."""
 
-    def __init__(self, reader: PageReader, sel: Selection, grid: TimeGrid, skip: Collection[ProfileType]) -> None:
-        """Read all totals but those of the types in ``skip``."""
-        self._reader, self._sel, self._grid = reader, sel, grid
-        self._totals = reader.stats(
-            replace(sel, start_ms=grid.start_ms), reader.by_release, step_ms=grid.step_ms, skip=skip
+    def __init__(
+        self,
+        reader: PageReader,
+        sel: Selection,
+        grid: TimeGrid,
+        measures: Collection[Measure],
+        only_latency: bool = False,
+    ) -> None:
+        """See :meth:`CallReader.summaries`."""
+        self._reader, self._sel, self._grid = reader, replace(sel, start_ms=grid.start_ms), grid
+        read = reader.calls.summaries(
+            self._sel, measures, by=reader.by_release, step_ms=grid.step_ms, only_latency=only_latency
         )
-        #: The totals of all releases in each step of the grid.
-        self.steps = [CallStats()] * grid.steps
-        for key, one in self._totals.items():
-            if key.step < grid.steps:
-                self.steps[key.step] += one
+        self._summaries = reader.log.value(read)
+        #: The calls of all releases in each step of the grid.
+        self.steps = [CallSummary()] * grid.steps
+        for (_, step), summary in self._summaries.items():
+            if step < grid.steps:
+                self.steps[step] += summary
 
-    def stats(self, release: str) -> CallStats:
-        """Return the totals of a release, including those after the last whole step."""
-        return sum((one for key, one in self._totals.items() if release_of(key) == release), CallStats())
+    def summary(self, release: str) -> CallSummary:
+        """Return the calls of a release, including those after the last whole step."""
+        parts = (summary for (group, _), summary in self._summaries.items() if release_of(group) == release)
+        return sum(parts, CallSummary())
 
     def per_ms(self, kind: ProfileType) -> list[float]:
-        """Return the rate in each step. ``kind`` is ``CALLS`` or the selection's type.
+        """Return the rate of a profile type in each step.
 
         In short steps, one upload more or less would look like a spike, so uploads are spread over their durations.
         """
-        totals: Sequence[float | None] = [one.calls if kind == CALLS else one.cpu_ns for one in self.steps]
-        if self._grid.step_ms in _SHORT_STEPS_MS:
-            totals = read_points(self._reader, replace(self._sel, over_duration=True), kind, self._grid)
-        return [(one or 0) / self._grid.step_ms for one in totals]
+        reader, grid = self._reader, self._grid
+        totals: Sequence[float | None]
+        if grid.step_ms in _SHORT_STEPS_MS:
+            totals = read_points(reader, replace(self._sel, over_duration=True), kind, grid)
+        elif kind == CALLS:
+            totals = [summary.calls for summary in self.steps]
+        else:
+            cells = reader.log.value(reader.querier.totals(replace(self._sel, profile_type=kind), grid.step_ms, ()))
+            totals = np.bincount(cells.step, cells.total, grid.steps)[: grid.steps].tolist()
+        return [(total or 0) / grid.step_ms for total in totals]
 
 
 def read_points(reader: PageReader, sel: Selection, kind: ProfileType, grid: TimeGrid) -> list[float | None]:

@@ -9,8 +9,9 @@ from django.shortcuts import redirect
 from django.urls import reverse
 from django.views.decorators.http import require_safe
 
-from ingest.profiles.call_rows import ROUGH_NOTE
-from ingest.profiles.calls import CALLS, Handler
+from ingest.calls.rows import ROUGH_NOTE
+from ingest.profiles.call_types import CALLS
+from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import parse_selector, selector_text
 from ingest.profiles.reasons import Rejection

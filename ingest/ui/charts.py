@@ -10,9 +10,10 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from ingest.profiles.calls import CALLS
+from ingest.calls.measures import Measure
+from ingest.calls.summary import CallSummary
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
-from ingest.releases.calls.statistics import CallStats
 from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
 from ingest.ui import sparklines
@@ -65,16 +66,16 @@ class TimeCharts:
         rates = [one * MS_PER_SECOND for one in timeline.per_ms(CALLS)]
         return self.chart("Calls per second", {"": rates}, shown_number)
 
-    def durations(self, steps: Sequence[CallStats]) -> dict[str, Any]:
+    def durations(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
         """Chart percentiles of the duration, or its mean if the profiler sends no histogram."""
         lines = {f"p{percent}": [one.histogram.quantile(percent / 100) for one in steps] for percent in (95, 50)}
         if not any(lines["p50"]):
-            lines = {"mean": [one.duration_ns / one.calls if one.calls else None for one in steps]}
+            lines = {"mean": [summary.mean_or_none(Measure.DURATION) for summary in steps]}
         return self.chart("Duration", lines, shown_duration)
 
-    def failures(self, steps: Sequence[CallStats]) -> dict[str, Any]:
+    def failures(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
         """Chart the share of failed calls."""
-        return self.chart("Failed", {"": [one.failure_rate for one in steps]}, shown_share)
+        return self.chart("Failed", {"": [one.mean_or_none(Measure.FAILURES) for one in steps]}, shown_share)
 
     def _markers(self) -> Iterator[dict[str, Any]]:
         grid, named_at = self.grid, math.inf

@@ -8,20 +8,13 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.profiles.calls import (
-    CPU_TIME,
-    FAILURES,
-    LABEL_METHOD,
-    QUERY_DURATION,
-    SAMPLED_WALL,
-    WALL_TIME,
-    Handler,
-    handler_of,
-)
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.calls.summary import CallSummary
+from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
+from ingest.profiles.calls import LABEL_METHOD, Handler, handler_of
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
-from ingest.releases.calls.statistics import CallStats
 from ingest.service_stats.line_queries import CallBreakdown, read_breakdown, read_exemplars
 from ingest.service_stats.line_table import LineCosts, SourceIndex
 from ingest.service_stats.reader import narrowed
@@ -35,13 +28,13 @@ from ingest.ui.service_scope import ServiceScope
 
 #: The values of ``show``. Those of exemplar calls are also the values of their label ``outcome``.
 _VIEWS: Final = {"": "All calls", "slow": "Slowest 1 %", "failed": "Failed"}
-_FIGURES: Final = {
-    "calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95", "p99": "p99", "failed": "Failed",
-    "queries": "Queries per call",
-}  # fmt: skip
+_FIGURES: Final = {"calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95", "p99": "p99"} | {
+    MEASURE_TABLE[measure].figure: MEASURE_TABLE[measure].title
+    for measure in measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT)
+}
 _MAX_FAILURES: Final = 10
-#: The types whose totals need no query, because the page reads their stacks.
-_FROM_STACKS: Final = (CPU_TIME, QUERY_DURATION)
+#: The page gets the other measures from their stacks.
+_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION)
 
 
 @require_safe
@@ -57,16 +50,18 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         return context
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
-    timeline = CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _FROM_STACKS)
-    stats = timeline.stats(scope.release)
-    context["flame_address"] = scope.explore(sel, WALL_TIME if stats.duration_ns else scope.service.main_type)
-    if not (stats.calls and stats.duration_ns):
+    timeline = CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _MEASURES)
+    stats = timeline.summary(scope.release)
+    context["flame_address"] = scope.explore(
+        sel, WALL_TIME if stats.total(Measure.DURATION) else scope.service.main_type
+    )
+    if not (stats.calls and stats.total(Measure.DURATION)):
         return context
     before, earlier = _baseline(scope, handler, timeline)
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
-        second = charts.failures(timeline.steps) if stats.failures else charts.rate(timeline)
+        second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
         context["charts"] = [charts.durations(timeline.steps), second]
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
     return context | {
@@ -78,22 +73,23 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         "has_other_boundary": bool(before and stats.histogram.calls and not earlier.histogram.calls),
         "show": show,
         "views": [(name, title, scope.endpoint(handler, show=name)) for name, title in _VIEWS.items()],
-        "failures": _failures(page, sel, before, stats, earlier) if stats.failures else [],
+        "failures": _failures(page, sel, before, stats, earlier) if stats.total(Measure.FAILURES) else [],
         "alert_address": page.link("/alerts", alert),
         **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before, stats, earlier)),
     }
 
 
-def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> tuple[Selection | None, CallStats]:
+def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> tuple[Selection | None, CallSummary]:
     """Return the handler's calls in the baseline. The profiler of version 0.8 recorded them without a method."""
     if scope.before is None:
-        return None, CallStats()
+        return None, CallSummary()
 
-    def read(sel: Selection) -> CallStats:
-        return sum(scope.page.reader.stats(sel, skip=_FROM_STACKS).values(), CallStats())
+    def read(sel: Selection) -> CallSummary:
+        reader = scope.page.reader
+        return sum(reader.log.value(reader.calls.summaries(sel, _MEASURES)).values(), CallSummary())
 
     sel = narrowed(scope.before, *handler.exact_matchers)
-    stats = timeline.stats(scope.baseline) if scope.has_baseline_in_range else read(sel)
+    stats = timeline.summary(scope.baseline) if scope.has_baseline_in_range else read(sel)
     if handler.method and not stats.calls:
         sel = narrowed(scope.before, *Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
         stats = read(sel)
@@ -101,7 +97,7 @@ def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> 
 
 
 def _table(
-    scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
+    scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> dict[str, Any]:
     reader = scope.page.reader
     now, old = reader.querier.both(
@@ -114,7 +110,7 @@ def _table(
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
 
 
-def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallStats) -> dict[str, Any]:
+def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallSummary) -> dict[str, Any]:
     """Show the slowest or the failed calls beside all calls of the same release."""
     least_ns = stats.histogram.quantile(0.99) or 0 if outcome == "slow" else 0
     exemplars = narrowed(sel, Matcher("outcome", "=", outcome))
@@ -130,11 +126,15 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
 
 
 def _failures(
-    page: FleetPage, sel: Selection, before: Selection | None, stats: CallStats, earlier: CallStats
+    page: FleetPage, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> list[dict[str, Any]]:
     """List the most frequent failures by exception and line. The line in the URL comes first."""
     costs = stack_costs(page.reader.stacks(sel, FAILURES), CostKind.OTHER)
-    old = stack_costs(page.reader.stacks(before, FAILURES), CostKind.OTHER) if before and earlier.failures else []
+    old = (
+        stack_costs(page.reader.stacks(before, FAILURES), CostKind.OTHER)
+        if before and earlier.total(Measure.FAILURES)
+        else []
+    )
     known = {(one.leaf.function, one.line.function) for one in old}
     counts: Counter[StackCost] = Counter()
     first: dict[object, StackCost] = {}
@@ -155,7 +155,8 @@ def _failures(
                 "is_wanted": line.is_at(page.given.get("line", "")),
                 "count": shown_number(count),
                 "share": shown_share(count, stats.histogram.calls),
-                "is_new": earlier.failure_rate is not None and (one.leaf.function, one.line.function) not in known,
+                "is_new": earlier.mean_or_none(Measure.FAILURES) is not None
+                and (one.leaf.function, one.line.function) not in known,
             }
         )
     return sorted(rows, key=lambda row: not row["is_wanted"])

@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final
 
-from ingest.profiles.call_rows import UNKNOWN
-from ingest.releases.calls.statistics import CallStats
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from ingest.calls.rows import UNKNOWN
+from ingest.calls.summary import CallSummary
 from ingest.text.units import quantity
 
 #: The smallest number of cores that is displayed.
@@ -58,19 +59,25 @@ def as_datetime(time_ms: int) -> datetime:
     return datetime.fromtimestamp(time_ms / 1000, UTC)
 
 
-def call_figures(stats: CallStats) -> dict[str, str]:
+def shown_measure(measure: Measure, value: float | None) -> str:
+    """Format the mean of a measure, or a difference of means."""
+    match MEASURE_TABLE[measure].kind:
+        case MeasureKind.OUTCOME:
+            return "0 %" if value == 0 else shown_share(value and min(1.0, value))
+        case MeasureKind.COUNT:
+            return shown_number(value)
+    return shown_duration(value)
+
+
+def call_figures(summary: CallSummary) -> dict[str, str]:
     """Format the figures of some calls. Every page takes them from here."""
-
-    def mean(total: int) -> float | None:
-        return total / stats.calls if stats.calls and stats.duration_ns else None
-
     return {
-        "calls": shown_number(stats.calls),
-        "mean": shown_duration(mean(stats.duration_ns)),
-        **{f"p{percent}": shown_duration(stats.histogram.quantile(percent / 100)) for percent in (50, 95, 99)},
-        "failed": "0 %" if stats.failure_rate == 0 else shown_share(stats.failure_rate),
-        "queries": shown_number(mean(stats.queries)),
-        "sql": shown_duration(mean(stats.sql_ns)),
+        "calls": shown_number(summary.calls),
+        **{
+            info.figure: shown_measure(measure, summary.mean_or_none(measure))
+            for measure, info in MEASURE_TABLE.items()
+        },
+        **{f"p{percent}": shown_duration(summary.histogram.quantile(percent / 100)) for percent in (50, 95, 99)},
     }
 
 

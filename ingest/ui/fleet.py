@@ -28,6 +28,7 @@ from ingest.service_stats.reader import PageReader
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring import processes
+from ingest.wiring.metrics import get_call_reader
 
 T = TypeVar("T")
 
@@ -46,7 +47,8 @@ class FleetPage:
     @cached_property
     def reader(self) -> PageReader:
         """Runs the page's queries."""
-        return PageReader(processes.get_querier(), processes.get_limits(self.tenants[0]).release_label)
+        release_label = processes.get_limits(self.tenants[0]).release_label
+        return PageReader(processes.get_querier(), get_call_reader(), release_label)
 
     @cached_property
     def selection(self) -> Selection:

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.findings.findings import difference
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.releases.analysis.call_changes import HandlerChange, Measure
+from ingest.releases.analysis.call_changes import HandlerChange
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ComparisonVerdict
 from ingest.releases.analysis.summary import caveat, further_causes, summary_lines
 from ingest.releases.notification import SMALLEST_CHANGE
-from ingest.ui.figures import as_datetime, call_figures, shown_duration, shown_number, shown_share, sign_of
+from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_comparer
 
@@ -26,14 +27,10 @@ _VERDICTS: Final = {
     ComparisonVerdict.EQUAL: "no significant change",
     ComparisonVerdict.UNSURE: "too little data",
 }
-#: For each measure, most telling first: its field of ``MeanCall``, its format, and the words after it.
-_DIFFERENCES: Final[dict[Measure, tuple[str, Callable[[float], str], str]]] = {
-    Measure.FAILURES: ("failure_rate", shown_share, " failed"),
-    Measure.QUERIES: ("queries", shown_number, " queries"),
-    Measure.DURATION: ("duration_ns", shown_duration, ""),
-    Measure.SQL_TIME: ("sql_ns", shown_duration, " SQL"),
-    Measure.CPU: ("cpu_ns", shown_duration, " CPU"),
-}
+#: The most telling measures come first.
+_DIFFERENCES: Final = measures_of(
+    MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.WAIT, MeasureKind.CPU
+)
 _MAX_DIFFERENCES: Final = 2
 
 
@@ -41,10 +38,10 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     """Return the verdict on the release, as ``phlare compare`` gives it, and the list of the range's releases."""
     page, service = scope.page, scope.service
     context: dict[str, Any] = {
-        "has_calls": bool(service.stats("").calls),
+        "has_calls": bool(service.summary("").calls),
         "history": [
             {
-                **call_figures(service.stats(one.name)),
+                **call_figures(service.summary(one.name)),
                 "name": one.name,
                 "first": as_datetime(one.start_ms),
                 "last": as_datetime(min(one.end_ms, service.end_ms)),
@@ -102,8 +99,8 @@ def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, str]:
     return change | {"brief": brief, "address": scope.endpoint(one.handler, line=line, show=show)}
 
 
-def _differences(one: HandlerChange) -> Iterator[str]:
-    for measure, (field, shown, suffix) in _DIFFERENCES.items():
-        if measure in one.signs:
-            change = (getattr(one.right, field) or 0) - (getattr(one.left, field) or 0)
-            yield f"{sign_of(change)}{shown(abs(change))}{suffix}"
+def _differences(change: HandlerChange) -> Iterator[str]:
+    for measure in _DIFFERENCES:
+        if measure in change.signs:
+            added = change.right.mean(measure) - change.left.mean(measure)
+            yield f"{sign_of(added)}{shown_measure(measure, abs(added))}{MEASURE_TABLE[measure].suffix}"

@@ -9,7 +9,8 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.profiles.calls import CALL_DURATION, FAILURES, QUERIES, QUERY_DURATION
+from ingest.calls.measures import Measure
+from ingest.profiles.call_types import CALL_DURATION, QUERIES, QUERY_DURATION
 from ingest.service_stats.activity import read_activity
 from ingest.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.service_stats.services import with_calls
@@ -62,17 +63,18 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 
 def _overview(scope: ServiceScope) -> dict[str, Any]:
     """List the endpoints or, for a service whose profiler times no calls, the most expensive lines."""
-    reader, kind, stats = scope.page.reader, scope.service.main_type, scope.service.stats(scope.release)
+    reader, kind, stats = scope.page.reader, scope.service.main_type, scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
         return {"endpoints": endpoint_rows(scope, with_verdicts=True)}
     context = {
         "charts": [*_charts(scope), *_memory_chart(scope)],
         "has_calls": bool(stats.calls),
-        "has_histogram": bool(stats.histogram.calls),
+        "has_histogram": bool(stats.measured_calls(Measure.FAILURES)),
+        "has_untimed": not all(kind.has_latency for kind in scope.service.kinds().values()),
         "has_memory": scope.service.memory is not None,
         "main_type": kind,
     }
-    if stats.duration_ns:
+    if any(summary.total(Measure.DURATION) for summary in scope.service.handlers(scope.release).values()):
         return context | {"endpoints": endpoint_rows(scope)}
     table = LineTable(scope, scope.now, kind, shown_share, (scope.release or "Share", scope.baseline))
     before = read_shares(reader, scope.before, kind) if scope.before else []
@@ -84,17 +86,18 @@ def _overview(scope: ServiceScope) -> dict[str, Any]:
 
 
 def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
-    charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.stats("")
+    charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.summary("")
     if charts is None or kind.is_gauge:
         return
-    skip = [QUERIES, QUERY_DURATION, *[CALL_DURATION] * bool(stats.histogram.calls), *[FAILURES] * (not stats.failures)]
-    timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid, skip)
+    # Without histograms, the chart shows the mean duration.
+    measures = [Measure.FAILURES if stats.measured_calls(Measure.FAILURES) else Measure.DURATION]
+    timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid, measures, only_latency=True)
     steps = timeline.steps
     if stats.calls:
         yield charts.rate(timeline)
-    if stats.duration_ns:
+    if stats.total(Measure.DURATION):
         yield charts.durations(steps)
-    if stats.histogram.calls:
+    if stats.measured_calls(Measure.FAILURES):
         yield charts.failures(steps)
     per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from ingest.calls.measures import Measure
 from ingest.findings.thresholds import RELEASE_MINUTES
 from ingest.service_stats.services import ServiceSummary, read_services, with_calls
 from ingest.service_stats.timelines import TimeGrid
@@ -19,8 +20,8 @@ from ingest.ui.fleet import FleetPage
 _ORDERS: Final[dict[str, Callable[[ServiceSummary], float | None]]] = {
     "name": lambda _: 0,
     "calls": lambda one: one.calls_per_second,
-    "p95": lambda one: one.stats(one.current.value).histogram.quantile(0.95),
-    "failed": lambda one: one.stats(one.current.value).failure_rate,
+    "p95": lambda one: one.summary(one.current.value).histogram.quantile(0.95),
+    "failed": lambda one: one.summary(one.current.value).mean_or_none(Measure.FAILURES),
     "cores": lambda one: None if one.has_stopped else one.cores,
     "memory": lambda one: one.memory,
 }
@@ -36,7 +37,7 @@ def service_table(page: FleetPage) -> dict[str, Any]:
     return {
         "rows": rows,
         "young": [row for row, one in zip(rows, found, strict=True) if _is_young(one)],
-        "has_calls": any(one.stats("").calls for one in found),
+        "has_calls": any(one.summary("").calls for one in found),
         "order": order,
         "size": sparklines.VIEW_BOX,
         "week_address": page.link("/overview", {"from": "now-7d"}),
@@ -47,8 +48,8 @@ def service_figures(one: ServiceSummary, release: str) -> dict[str, Any]:
     """Format the figures that the home page and the service page share."""
     rollback = one.current.rollback
     return {
-        **call_figures(one.stats(release)),
-        "is_failing": bool(one.stats(release).failures),
+        **call_figures(one.summary(release)),
+        "is_failing": bool(one.summary(release).total(Measure.FAILURES)),
         "rate": shown_number(one.calls_per_second),
         "cores": shown_cores(one.cores),
         "memory": shown_bytes(one.memory),

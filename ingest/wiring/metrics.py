@@ -7,6 +7,7 @@ import uuid
 
 from ingest.adapters.catalogue.orm_metrics import OrmMetrics
 from ingest.adapters.read_path.write_times import NOTES_WRITES
+from ingest.calls.reader import CallReader
 from ingest.distributor.types import PushResult
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
@@ -16,7 +17,6 @@ from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.calls.counts import CallCounts
 from ingest.releases.comparer import PerCallComparer
 from ingest.storage.metrics.samples import identity_of, labels_of
 from ingest.wiring import processes
@@ -34,14 +34,14 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
 
 
-def get_call_counts() -> CallCounts:
-    """Return the reader of call counts."""
-    return CallCounts(processes.get_querier(), get_metrics, processes.get_limits)
+def get_call_reader() -> CallReader:
+    """Return the reader of calls."""
+    return CallReader(processes.get_querier(), get_metrics, processes.get_limits)
 
 
 def get_comparer() -> PerCallComparer:
     """Return the service that compares two selections of profiles. It uses call counts where they exist."""
-    return PerCallComparer(processes.get_querier(), get_call_counts())
+    return PerCallComparer(processes.get_querier(), get_call_reader())
 
 
 def get_results_cache() -> ResultsCache:

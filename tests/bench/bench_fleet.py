@@ -31,7 +31,7 @@ from urllib.parse import urlencode
 
 import psutil
 
-from ingest.profiles.calls import CPU_TIME
+from ingest.profiles.call_types import CPU_TIME
 from ingest.storage.files.fs import directory_bytes
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record

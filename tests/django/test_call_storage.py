@@ -13,7 +13,7 @@ import pytest
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.calls import CostPerCall, cost_per_call
 from ingest.api.proto import push_pb2
-from ingest.profiles.calls import CALLS
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.tenant import DEFAULT_TENANT
 from tests.support.comparing.traffic import CPU, Route, Traffic

@@ -12,9 +12,10 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
-from ingest.profiles.calls import QUERIES
+from ingest.calls.measures import Measure
+from ingest.profiles.call_types import QUERIES
 from ingest.querier.types import Selection
-from ingest.releases.calls.costs import CallCosts
+from ingest.releases.call_costs import CallCosts
 from ingest.releases.detection import Releases
 from tests.django.test_call_storage import START_MS, get, push
 from tests.support.comparing.traffic import CPU, Route, Traffic
@@ -60,7 +61,7 @@ def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(
         for name, row in rows.items():
             calls = traffic.calls(name)
             assert row["per_second"] == pytest.approx(len(calls) / 2400, rel=0.01)
-            assert row["per_call"] == pytest.approx(
+            assert {name: row["per_call"][name] for name in ("calls", "cpu_ns", "wait_ns", "queries")} == pytest.approx(
                 {
                     "calls": len(calls),
                     "cpu_ns": 1e6 * fmean(one.cpu_ms for one in calls),
@@ -113,7 +114,7 @@ def test_a_long_range_counts_each_call_once(has_uncounted_pod: bool) -> None:
     table = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value  # type: ignore[arg-type]
     [row] = table.rows
     assert row.per_call.calls == len(calls)
-    assert row.per_call.cpu_ns == pytest.approx(1e6 * fmean(one.cpu_ms for one in calls))
+    assert row.per_call.mean(Measure.CPU) == pytest.approx(1e6 * fmean(one.cpu_ms for one in calls))
     assert any("pod=old" in note for note in table.notes) == has_uncounted_pod
 
 

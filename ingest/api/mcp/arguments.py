@@ -19,7 +19,7 @@ from msgspec import Meta
 
 from ingest.api.mcp.text import CUT, DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, shown
 from ingest.api.sources import check_complete
-from ingest.profiles.calls import COUNT_NAMES, MAIN_COUNTS
+from ingest.profiles.call_types import COUNT_NAMES, MAIN_COUNTS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector, selector_text

@@ -8,10 +8,10 @@ from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete, matchers_of, range_ms, span, typed
 from ingest.api.mcp.text import TextBuilder, shown
-from ingest.profiles.call_rows import ROUGH_NOTE
+from ingest.calls.reader import names_one_service
+from ingest.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.releases.calls.counts import names_one_service
 from ingest.text.units import share
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
@@ -47,7 +47,7 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     report.add(*([ROUGH_NOTE] if any(one.is_rough for one in table.rows) else []))
     release = table.release
     change = "" if release is None else f" | from release {shown(release.before)} to {shown(release.value)}"
-    report.add(f"label=name | calls per second | CPU per call | waiting per call | queries per call{change}")
+    report.add(f"label=name | calls per second | {' | '.join(f'{title} per call' for title in MEAN_TITLES)}{change}")
     for one in table.rows:
         name = f"{one.label}={shown(one.name)}" if one.label else one.title
         report.add(" | ".join(filter(None, (name, *one.figures, one.change_text))))

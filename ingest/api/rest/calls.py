@@ -10,13 +10,15 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
+from ingest.api.rest.measures import mean_fields
 from ingest.api.rest.releases import ReleaseResponse
 from ingest.api.rest.view import ApiView
-from ingest.profiles.call_rows import CostVerdict
-from ingest.profiles.calls import CPU_TIME
+from ingest.calls.reader import names_one_service
+from ingest.calls.rows import CostVerdict
+from ingest.calls.series import CallSource
+from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.releases.calls.counts import CallSource, names_one_service
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
 
@@ -48,9 +50,10 @@ class PerCallResponse(serializers.Serializer):
     """
 
     calls = serializers.FloatField(help_text="Number of calls that the averages are based on.")
-    cpu_ns = serializers.FloatField(allow_null=True)
     wait_ns = serializers.FloatField(allow_null=True, help_text="Wall time minus CPU time.")
-    queries = serializers.FloatField(allow_null=True, help_text="SQL queries.")
+
+    def get_fields(self) -> dict[str, serializers.Field]:
+        return super().get_fields() | mean_fields(lambda _: True)
 
 
 class ReleaseCostsResponse(serializers.Serializer):
@@ -62,6 +65,7 @@ class ReleaseCostsResponse(serializers.Serializer):
         choices=[one.value for one in CostVerdict],
         help_text="Whether failures, CPU time, queries or duration changed significantly.",
     )
+    grown = serializers.ListField(child=serializers.CharField(), help_text="The measures that grew significantly.")
 
 
 class HandlerResponse(serializers.Serializer):
@@ -123,17 +127,17 @@ class CallsView(ApiView):
         Each entry has the call rate, and the CPU time, wait time and SQL queries per call.
         """
         selection = call_selection(self.tenants(), self.read_query(CallsQuery))
-        found = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
-        table = found.value
+        result = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
+        table = result.value
         return self.result_response(
-            found,
+            result,
             source=table.source.value,
             from_ms=table.start_ms,
             until_ms=table.end_ms,
             cpu_ns=table.cpu_ns,
             outside_ns=table.outside_ns,
             release=table.release,
-            handlers=table.rows,
+            handlers=[row.to_json() for row in table.rows],
             notes=table.notes,
         )
 
@@ -155,15 +159,15 @@ class DenominatorView(ApiView):
         its values by `calls`.
         """
         query = self.read_query(shapes.ProfileQuery)
-        found = get_call_costs().denominator(call_selection(self.tenants(), query))
-        selection = found.value.selection
+        result = get_call_costs().denominator(call_selection(self.tenants(), query))
+        selection = result.value.selection
         return self.result_response(
-            found,
-            calls=found.value.calls,
+            result,
+            calls=result.value.calls,
             query=selector_text(selection.matchers),
             profile_type=query["profile_type"].id,
             from_ms=selection.start_ms,
             until_ms=selection.end_ms,
             has_table=query["profile_type"].is_cpu_time and names_one_service(query["matchers"]),
-            notes=found.value.notes,
+            notes=result.value.notes,
         )

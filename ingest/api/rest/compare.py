@@ -12,6 +12,7 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import about_values
 from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import PercentageField
+from ingest.api.rest.measures import change_fields, mean_fields
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
 from ingest.querier.types import Selection
@@ -89,13 +90,12 @@ class MeanCallResponse(serializers.Serializer):
     """The number of calls on one side, and their mean cost."""
 
     calls = serializers.IntegerField()
-    cpu_ns = serializers.FloatField()
-    queries = serializers.FloatField(help_text="Number of SQL queries per call; 0 if the profiler does not count them.")
-    sql_ns = serializers.FloatField(help_text="Time in SQL queries per call.")
-    duration_ns = serializers.FloatField(allow_null=True, help_text="Null if the profiler does not send it.")
+    warm_up_calls = serializers.IntegerField(help_text="Further calls, which were left out as a warm-up.")
     median_ns = serializers.FloatField(allow_null=True)
     p95_ns = serializers.FloatField(allow_null=True)
-    failure_rate = serializers.FloatField(allow_null=True, help_text="Fraction of the calls that failed.")
+
+    def get_fields(self) -> dict[str, serializers.Field]:
+        return super().get_fields() | mean_fields(lambda info: info.is_nullable)
 
 
 class LineCauseResponse(serializers.Serializer):
@@ -132,17 +132,6 @@ class HandlerChangeResponse(HandlerNameResponse):
 
     left = MeanCallResponse()
     right = MeanCallResponse()
-    cpu_change = serializers.CharField(
-        allow_null=True,
-        help_text="Change of the CPU time per call: `grew` or `shrank`. Null if there is no significant change.",
-    )
-    query_change = serializers.CharField(
-        allow_null=True,
-        help_text="Change of the queries per call: `grew` or `shrank`. Null if there is no significant change.",
-    )
-    duration_change = serializers.CharField(allow_null=True, help_text="The same for the duration.")
-    sql_time_change = serializers.CharField(allow_null=True, help_text="The same for the time in SQL queries.")
-    failure_change = serializers.CharField(allow_null=True, help_text="The same for the failure rate.")
     is_new = serializers.BooleanField(help_text="Whether the baseline has no calls of it.")
     cause = LineCauseResponse(allow_null=True)
     query_source = serializers.CharField(help_text="The `file:line` that issues the additional queries, if known.")
@@ -152,6 +141,9 @@ class HandlerChangeResponse(HandlerNameResponse):
             "or SQL time, or of the handler's calls that fail, whichever percentage is largest."
         )
     )
+
+    def get_fields(self) -> dict[str, serializers.Field]:
+        return super().get_fields() | change_fields()
 
 
 class CompareResponse(ValuesResponse):

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
-from ingest.profiles.calls import parse_call_metrics
+from ingest.profiles.calls import health_check_matcher, parse_call_metrics
 from ingest.profiles.formats.text import settings_argument
 from ingest.profiles.labels.relabel import DefaultRulesPosition
 from ingest.profiles.labels.relabel_text import parse_position, parse_rules, parse_sample_type_rules
@@ -269,6 +269,13 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         "a service's profiler does not count calls, its costs per call are computed from the first of these "
         "metrics that has series for the service.",
         check=lambda text: _error_message(parse_call_metrics(text)),
+    ),
+    LimitInfo(
+        "health_check_routes",
+        _QUERIES,
+        "A regular expression that matches the whole route of a health check. Health checks are counted, but their "
+        "duration is left out of verdicts and of a service's percentiles. Empty: no route is a health check.",
+        check=lambda text: _error_message(health_check_matcher(text)),
     ),
     LimitInfo(
         "source_repositories",

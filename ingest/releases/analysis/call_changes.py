@@ -4,35 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from enum import StrEnum
 from typing import NamedTuple
 
+from ingest.calls.measures import Measure, MeasureKind, measures_of
+from ingest.calls.summary import CallSummary
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.call_sites import CallSite
-
-
-class Measure(StrEnum):
-    """What a route or task is judged by, in the order in which changes are described."""
-
-    FAILURES = "failures"
-    CPU = "cpu"
-    QUERIES = "queries"
-    DURATION = "duration"
-    SQL_TIME = "sql_time"
-
-
-@dataclass(frozen=True, slots=True)
-class MeanCall:
-    """One handler's call count and figures per call, on one side. None means that the profiler does not send it."""
-
-    calls: int
-    cpu_ns: float
-    queries: float
-    sql_ns: float = 0.0
-    duration_ns: float | None = None
-    median_ns: float | None = None
-    p95_ns: float | None = None
-    failure_rate: float | None = None
 
 
 class Cause(NamedTuple):
@@ -47,8 +24,8 @@ class HandlerChange:
     """A route or task that changed significantly, or that is new and expensive."""
 
     handler: Handler  #: WHOLE_SERVICE if all handlers changed together; both sides then have the right side's mix
-    left: MeanCall
-    right: MeanCall
+    left: CallSummary
+    right: CallSummary
     #: The measures that changed, and what each adds at equal traffic, in percent of the service's total of that
     #: measure. For failures, the change in the percentage of the handler's calls that fail.
     sizes: Mapping[Measure, float]
@@ -57,7 +34,7 @@ class HandlerChange:
     @property
     def signs(self) -> dict[Measure, int]:
         """1 for each measure that grew, and -1 for each that shrank."""
-        return {one: 1 if self.sizes[one] > 0 else -1 for one in Measure if one in self.sizes}
+        return {measure: 1 if self.sizes[measure] > 0 else -1 for measure in Measure if measure in self.sizes}
 
     @property
     def is_worse(self) -> bool:
@@ -77,8 +54,7 @@ class HandlerChange:
     @property
     def cause(self) -> Cause | None:
         """The most specific cause. Exact counts are preferred to samples."""
-        order = Measure.FAILURES, Measure.QUERIES, Measure.SQL_TIME, Measure.DURATION, Measure.CPU
-        return next((self.causes[one] for one in order if one in self.causes), None)
+        return next((self.causes[measure] for measure in measures_of(*MeasureKind) if measure in self.causes), None)
 
 
 class UncomparedHandler(NamedTuple):

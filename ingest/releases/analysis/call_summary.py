@@ -6,9 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.stacks.call_sites import CallSite
-from ingest.releases.analysis.call_changes import Cause, HandlerChange, Measure, UncomparedHandler
+from ingest.releases.analysis.call_changes import Cause, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.comparison import FunctionCost
 from ingest.text.chat_text import Escape
 from ingest.time_units import NS_PER_MS, NS_PER_SECOND
@@ -27,11 +28,15 @@ def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str
     sentences: list[str] = []
     for measure in _described(one):
         now, was, more = _clause(one, measure, noun, escape)
-        scope = "" if sentences else since if measure is Measure.FAILURES else f" per {noun}{since}"
+        scope = (
+            "" if sentences else since if MEASURE_TABLE[measure].kind is MeasureKind.OUTCOME else f" per {noun}{since}"
+        )
         sentences.append(f"{'It' if sentences else subject} {now}{scope}{'' if one.is_new else f', was {was}'}{more}.")
     for measure, (site, called) in time_causes(one):
         lead = "Its most expensive code is" if one.is_new else _TIME_LEADS[measure]
         sentences.append(f"{lead} {_code(site, escape)}{called and f', which calls {escape(called)}'}.")
+    if warm_up_calls := one.left.warm_up_calls + one.right.warm_up_calls:
+        sentences.append(f"The means leave out {warm_up_calls} warm-up {noun}{'s' * (warm_up_calls > 1)}.")
     return " ".join(sentences)
 
 
@@ -56,38 +61,39 @@ def describe_uncompared(skipped: Iterable[UncomparedHandler], escape: Escape) ->
 
 def _described(one: HandlerChange) -> list[Measure]:
     """Return the measures that changed, without a duration that only repeats the change in CPU time."""
-    added_ns = (one.right.duration_ns or 0) - (one.left.duration_ns or 0)
-    repeats = Measure.CPU in one.sizes and 0 < added_ns / (one.right.cpu_ns - one.left.cpu_ns) < 2
+    added_ns = one.right.mean(Measure.DURATION) - one.left.mean(Measure.DURATION)
+    repeats = Measure.CPU in one.sizes and 0 < added_ns / (one.right.mean(Measure.CPU) - one.left.mean(Measure.CPU)) < 2
     return [measure for measure in one.signs if not (repeats and measure is Measure.DURATION)]
 
 
-def _clause(one: HandlerChange, measure: Measure, noun: str, escape: Escape) -> tuple[str, str, str]:
+def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) -> tuple[str, str, str]:
     """Return the predicate with the new value, the old value, and further details."""
-    left, right, cause = one.left, one.right, one.causes.get(measure)
-    source = f", from {escape(cause.site.position)}" if cause and cause.site.position else ""
-    match measure:
-        case Measure.FAILURES:
-            now, was = (f"{_number(100 * (side.failure_rate or 0))} %" for side in (right, left))
-            return f"fails in {now} of {noun}s", was, f": {escape(cause.detail)}{source}" if cause else ""
-        case Measure.CPU:
-            now, was = _times(right.cpu_ns, left.cpu_ns)
-            return f"takes {now} of CPU", was, ""
-        case Measure.QUERIES:
-            now = _number(right.queries)
-            return f"runs {now} {'query' if now == '1' else 'queries'}", _number(left.queries), source
-        case Measure.DURATION:
-            now, was = _times(right.duration_ns or 0, left.duration_ns or 0)
+    left, right, cause, info = change.left, change.right, change.causes.get(measure), MEASURE_TABLE[measure]
+    more = f", from {escape(cause.site.position)}" if cause and cause.site.position else ""
+    now, was = _times(right.mean(measure), left.mean(measure))
+    match info.kind:
+        case MeasureKind.OUTCOME:
+            now, was = (f"{_number(100 * side.mean(measure))} %" for side in (right, left))
+            more = f": {escape(cause.detail)}{more}" if cause else ""
+        case MeasureKind.COUNT:
+            now, was = _number(right.mean(measure)), _number(left.mean(measure))
+        case MeasureKind.DURATION:
             pairs = ("median", right.median_ns, left.median_ns), ("p95", right.p95_ns, left.p95_ns)
             more = "; ".join(f"{name} {', was '.join(_times(new, old))}" for name, new, old in pairs if new and old)
-            return f"lasts {now}", was, more and f" ({more})"
-        case Measure.SQL_TIME:
-            now, was = _times(right.sql_ns, left.sql_ns)
-            return f"spends {now} in SQL", was, source
+            more = more and f" ({more})"
+        case MeasureKind.CPU:
+            more = ""
+    endings = {"s": "", "ies": "y"} if now == "1" else {"s": "s", "ies": "ies"}
+    return info.phrase.format(mean=now, calls=f"{noun}s", **endings), was, more
 
 
 def time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
-    """Yield the lines that add waiting or CPU time, except those that are named for their queries."""
-    named = {cause.site for measure, cause in one.causes.items() if measure in (Measure.QUERIES, Measure.SQL_TIME)}
+    """Yield the lines that add waiting or CPU time, except those that are named for their operations."""
+    named = {
+        cause.site
+        for measure, cause in one.causes.items()
+        if measure in measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
+    }
     for measure in _TIME_LEADS:
         if (cause := one.causes.get(measure)) and cause.site not in named:
             named.add(cause.site)

@@ -13,8 +13,9 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
+from ingest.calls.measures import Measure
 from ingest.profiles.calls import Handler
-from ingest.releases.analysis.call_changes import CallComparison, Measure
+from ingest.releases.analysis.call_changes import CallComparison
 from ingest.releases.analysis.code_lines import PathValues, grown_line
 from ingest.releases.analysis.comparison import (
     ChangeKind,

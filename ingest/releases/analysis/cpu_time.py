@@ -13,10 +13,11 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from ingest.profiles.call_rows import ROUGH_NS
+from ingest.calls.measures import Measure
+from ingest.calls.rows import ROUGH_NS
+from ingest.calls.totals import CallTotals
 from ingest.profiles.stacks.columns import I64
-from ingest.releases.analysis.call_changes import Measure
-from ingest.releases.analysis.call_totals import CallSide, CallTotals, Mask
+from ingest.releases.analysis.call_side import CallSide, Mask, merged
 from ingest.releases.analysis.durations import quantile_signs
 from ingest.releases.analysis.permutation_test import F64, Ratios
 from ingest.releases.analysis.significance import Observed, lasts, significant_signs
@@ -51,7 +52,10 @@ def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, 
     if not (is_tested := left.has_steps & right.has_steps).any():
         return own, common
     sides = [one.of(is_tested) for one in (left, right)]
-    calls, cpu_ns = np.array([one.calls for one in sides]), np.array([one.steps.cpu_ns.sum(axis=0) for one in sides])
+    calls, cpu_ns = (
+        np.array([one.calls for one in sides]),
+        np.array([one.steps[Measure.CPU].sum(axis=0) for one in sides]),
+    )
     signs = _relative_signs(sides, cpu_ns, calls) * (is_material[is_tested] & (cpu_ns.max(axis=0) >= ROUGH_NS))
     own[is_tested] = signs = np.where(signs, signs, own[is_tested])
     is_rest = (signs == 0) & (cpu_ns > 0).all(axis=0)
@@ -79,13 +83,13 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
     def relative(totals: CallTotals) -> Ratios:
         expected = totals.calls * usual
-        others, others_expected = ((one @ weights)[:, None] - one * weights for one in (totals.cpu_ns, expected))
+        others, others_expected = ((one @ weights)[:, None] - one * weights for one in (totals[Measure.CPU], expected))
         has_reference = (others >= 1) & (others_expected >= 1)  # not 0, which a rounding error can exceed
         speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
-        return Ratios(totals.cpu_ns * has_reference, expected * speed)
+        return Ratios(totals[Measure.CPU] * has_reference, expected * speed)
 
     # A single step may have too few calls of the other handlers to show the machine's speed.
-    left, right = (Observed(relative(side.steps.merged(CALL_INTERVALS)), relative(side.instances)) for side in sides)
+    left, right = (Observed(relative(merged(side.steps, CALL_INTERVALS)), relative(side.instances)) for side in sides)
     signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), MIN_CPU_CHANGE / 2), 0.0)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
@@ -161,11 +165,12 @@ def _voted_quantiles(changes: F64, cpu_ns: F64, quantiles: tuple[float, float]) 
 
 def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
     """Test whether the combined CPU time per call of ``handlers`` changed, corrected for the mix of calls."""
-    steps, instances = ([one.of(handlers) for one in both] for both in zip(*(side[:2] for side in sides), strict=True))
-    usual = steps[0].cpu_ns.sum(axis=0) / steps[0].calls.sum(axis=0)
+    chosen = [side.of(handlers) for side in sides]
+    steps, instances = [side.steps for side in chosen], [side.instances for side in chosen]
+    usual = steps[0][Measure.CPU].sum(axis=0) / steps[0].calls.sum(axis=0)
 
     def index(totals: CallTotals) -> Ratios:
-        return Ratios(totals.cpu_ns.sum(axis=1, keepdims=True), totals.calls @ usual[:, None])
+        return Ratios(totals[Measure.CPU].sum(axis=1, keepdims=True), totals.calls @ usual[:, None])
 
     left, right = map(index, steps)
     change = math.log(right.overall[0] / left.overall[0])

@@ -5,19 +5,14 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any, Final
 
+from ingest.calls.measures import MEASURE_TABLE, Measure
+from ingest.calls.summary import CallSummary
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.releases.analysis.call_changes import HandlerChange, Measure
+from ingest.releases.analysis.call_changes import HandlerChange
 from ingest.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, Comparison, FunctionChange
 from ingest.releases.analysis.summary import caveat, functions_named, sentence, summary_lines
 
 _CHANGES: Final = {1: ChangeKind.GREW, 0: None, -1: ChangeKind.SHRANK}
-_CHANGE_FIELDS: Final = {
-    "cpu_change": Measure.CPU,
-    "query_change": Measure.QUERIES,
-    "duration_change": Measure.DURATION,
-    "sql_time_change": Measure.SQL_TIME,
-    "failure_change": Measure.FAILURES,
-}
 
 
 def comparison_document(found: Comparison, profile_type: ProfileType, smallest_change: float) -> dict[str, Any]:
@@ -50,11 +45,20 @@ def handler_document(one: HandlerChange) -> dict[str, Any]:
     of_queries = one.causes.get(Measure.QUERIES)
     return {
         **one.handler._asdict(),
-        "left": asdict(one.left),
-        "right": asdict(one.right),
-        **{name: _CHANGES[one.signs.get(measure, 0)] for name, measure in _CHANGE_FIELDS.items()},
+        "left": _side_document(one.left),
+        "right": _side_document(one.right),
+        **{info.change_json_name: _CHANGES[one.signs.get(measure, 0)] for measure, info in MEASURE_TABLE.items()},
         "is_new": one.is_new,
         "cause": one.cause and {**one.cause.site._asdict(), "detail": one.cause.detail},
         "query_source": of_queries.site.position if of_queries else "",
         "points": one.points,
     }
+
+
+def _side_document(summary: CallSummary) -> dict[str, float | None]:
+    means = {
+        info.json_name: summary.mean_or_none(measure) if info.is_nullable else summary.mean(measure)
+        for measure, info in MEASURE_TABLE.items()
+    }
+    quantiles = {"median_ns": summary.median_ns, "p95_ns": summary.p95_ns}
+    return {"calls": summary.calls, "warm_up_calls": summary.warm_up_calls, **means, **quantiles}

@@ -11,9 +11,9 @@ import math
 
 import numpy as np
 
+from ingest.calls.measures import Measure
 from ingest.profiles.stacks.columns import I64
-from ingest.releases.analysis.call_changes import Measure
-from ingest.releases.analysis.call_totals import CallSide
+from ingest.releases.analysis.call_side import CallSide
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.significance import fisher_p_value, is_consistent, significant_signs
 from ingest.releases.analysis.thresholds import (
@@ -26,10 +26,18 @@ from ingest.releases.analysis.thresholds import (
 )
 
 
-def least_change_ns(before: F64, after: F64) -> F64:
+def _min_change_ns(before: F64, after: F64) -> F64:
     """Return the smallest difference between two mean times that is reported."""
-    least: F64 = np.maximum(MIN_DURATION_NS, MIN_DURATION_CHANGE * np.minimum(before, after))
-    return least
+    min_ns: F64 = np.maximum(MIN_DURATION_NS, MIN_DURATION_CHANGE * np.minimum(before, after))
+    return min_ns
+
+
+def wait_signs(left: CallSide, right: CallSide, measure: Measure, durations: I64) -> I64:
+    """Return the signs ``durations`` of the handlers in which a wait accounts for much of that change, otherwise 0."""
+    before, after = left.mean(measure), right.mean(measure)
+    added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
+    min_ns = np.maximum(_min_change_ns(before, after), MIN_DURATION_CHANGE * added_ns)
+    return durations * (durations * (after - before) >= min_ns)
 
 
 def duration_signs(left: CallSide, right: CallSide) -> I64:
@@ -38,7 +46,7 @@ def duration_signs(left: CallSide, right: CallSide) -> I64:
     signs = np.zeros(len(before), np.int64)
     if (is_tested := left.has_steps & right.has_steps & (before > 0) & (after > 0)).any():
         was, now = (one.of(is_tested).observed(Measure.DURATION) for one in (left, right))
-        signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, least_change_ns(before, after)[is_tested], 0.0)
+        signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, _min_change_ns(before, after)[is_tested], 0.0)
     for q, least in ((0.5, MIN_DURATION_CHANGE), (0.95, MIN_TAIL_CHANGE)):
         signs = np.where(signs, signs, quantile_signs(left, right, q, least))
     return signs

@@ -10,8 +10,9 @@ from collections.abc import Container
 from dataclasses import replace
 from typing import Final
 
+from ingest.calls.measures import Measure
 from ingest.profiles.calls import Handler
-from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, Measure, UncomparedHandler
+from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.code_lines import grown_line, without_imports
 from ingest.releases.analysis.thresholds import MAX_TRAFFIC_SHIFT
 from ingest.releases.analysis.tracing import StackReader

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.calls.measures import Measure
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.releases.analysis.code_lines import PathValues, cause_at, grown_line
@@ -59,14 +60,14 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Ca
     function = max(grown, key=lambda one: now[one] - was[one])
     added_ns = now[function] - was[function]
     lost_ns = max((was[one] - now[one] for one in was if one != NO_SITE.function), default=0.0)
-    is_added = added_ns >= max(MIN_NEW_WORK_FRACTION * change.left.cpu_ns, 2 * lost_ns)
+    is_added = added_ns >= max(MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU), 2 * lost_ns)
     left, right = (
         (round(own_ns * side.calls / _SAMPLE_NS), round(all_ns * side.calls / _SAMPLE_NS))
         for side, own_ns, all_ns in ((change.left, was[function], old_ns), (change.right, now[function], new_ns))
     )
     if (
         not is_added
-        or 2 * (change.right.cpu_ns - change.left.cpu_ns) < added_ns
+        or 2 * (change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)) < added_ns
         or fisher_p_value(left, right) > NEW_WORK_LEVEL
     ):
         return None

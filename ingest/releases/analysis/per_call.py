@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import compress
 from typing import Final
 
 import numpy as np
 
+from ingest.calls.kinds import CallKind
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.calls.summary import CallSummary
 from ingest.profiles.calls import LABEL_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
-from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, MeanCall, Measure, UncomparedHandler
-from ingest.releases.analysis.call_totals import CallSide, Mask
+from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
+from ingest.releases.analysis.call_side import CallSide, Mask
 from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
-from ingest.releases.analysis.durations import duration_signs, host_factors, least_change_ns, median_factor
-from ingest.releases.analysis.exact_counts import failure_signs, query_signs, replayed
+from ingest.releases.analysis.durations import duration_signs, host_factors, median_factor, wait_signs
+from ingest.releases.analysis.exact_counts import count_signs, outcome_signs, replayed
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.significance import fisher_p_value
 from ingest.releases.analysis.thresholds import (
@@ -46,6 +49,7 @@ _COMMON_FALL: Final = (
     "Most routes and tasks take {:.0f} % less CPU time per call; "
     "a faster machine can cause that too, and can hide a small regression."
 )
+_STREAMS: Final = "Streams are judged by their failures only, because their costs depend on how long clients stay."
 _NO_OUTCOMES: Final = "Failures and percentiles were not compared, because only one side's profiler sends them."
 
 
@@ -64,8 +68,17 @@ class Proposal:
     mixtures: frozenset[Handler] = frozenset()
 
 
-def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide, smallest_change: float) -> Proposal:
-    """Compare the handlers that have enough calls on both sides, and list the others."""
+def propose_changes(
+    handlers: Sequence[Handler],
+    left: CallSide,
+    right: CallSide,
+    smallest_change: float,
+    kinds: Mapping[Handler, CallKind],
+) -> Proposal:
+    """Compare the handlers that have enough calls on both sides, and list the others.
+
+    ``kinds`` has the handlers that are not ordinary.
+    """
     is_replayed = replayed(left, right)
     is_enough = [one.has_steps | (one.calls >= MIN_CALLS) for one in (left, right)]
     is_compared = is_replayed | (is_enough[0] & is_enough[1])
@@ -74,20 +87,26 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
     is_foreign = np.array([len(with_methods) > 1 and one.label == LABEL_ROUTE for one in handlers], np.bool_)
     is_compared &= ~is_foreign
     warm = left.without_warm_up(), right.without_warm_up()
-    new = list(_new_handlers(handlers, *warm, is_enough[1] & ~is_foreign))
+    is_stream = np.array([kinds.get(handler) is CallKind.STREAM for handler in handlers], np.bool_)
+    separate = list(_new_handlers(handlers, *warm, is_enough[1] & ~is_foreign & ~is_stream))
     skipped = tuple(
         UncomparedHandler(
             handlers[at], _OTHER_PROFILER if is_foreign[at] else _too_few(left.calls[at], right.calls[at])
         )
         for at in np.flatnonzero(~is_compared & (right.calls + left.calls * ~is_foreign > 0)).tolist()
-        if handlers[at] not in {one.handler for one in new}
+        if handlers[at] not in {one.handler for one in separate}
     )
-    if not is_compared.any() and not new:
+    if not is_compared.any() and not separate:
         return Proposal(CallComparison(None, skipped, "No route or task has enough calls on both sides."))
+    stream_limits: tuple[str, ...] = ()
+    if (streams := is_compared & is_stream).any():
+        sides = left.of(streams), right.of(streams)
+        separate += _stream_changes(list(compress(handlers, streams)), *sides, is_replayed[streams])
+        is_compared, stream_limits = is_compared & ~is_stream, (_STREAMS,)
     if not is_compared.any():
-        return Proposal(CallComparison(tuple(new), skipped))
+        return Proposal(CallComparison(tuple(separate), skipped, limits=stream_limits))
     handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
-    changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change), *new)
+    changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change, kinds), *separate)
     reported = {one.handler for one in changes if Measure.CPU in one.sizes}
     common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
     limits = {
@@ -97,7 +116,7 @@ def propose_changes(handlers: Sequence[Handler], left: CallSide, right: CallSide
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }
     suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
-    comparison = CallComparison(changes, skipped, limits=tuple(compress(limits, limits.values())))
+    comparison = CallComparison(changes, skipped, limits=(*compress(limits, limits.values()), *stream_limits))
     hosts = dict(zip(handlers, host_factors(left, right).tolist(), strict=True))
     mixtures = frozenset(one for one in compress(handlers, ~is_replayed[is_compared]) if one.is_mixture)
     if len(mixtures) == len(handlers):
@@ -110,32 +129,55 @@ def _too_few(before: float, after: float) -> str:
 
 
 def _changes(
-    handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask, smallest_change: float
+    handlers: Sequence[Handler],
+    left: CallSide,
+    right: CallSide,
+    is_replayed: Mask,
+    smallest_change: float,
+    kinds: Mapping[Handler, CallKind],
 ) -> Iterator[HandlerChange]:
-    points = {one: _points(left, right, one) for one in Measure}
+    points = {measure: _points(left, right, measure) for measure in Measure}
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
-    durations, sql_ns = duration_signs(left, right), [one.mean(Measure.SQL_TIME) for one in (left, right)]
-    added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
-    least_sql_ns = np.maximum(least_change_ns(*sql_ns), MIN_DURATION_CHANGE * added_ns)
-    signs = {
-        Measure.FAILURES: failure_signs(left, right, is_replayed),
-        Measure.CPU: cpu | common_cpu if len(handlers) == 1 else cpu,
-        Measure.QUERIES: query_signs(left, right, is_replayed),
-        Measure.DURATION: durations,
-        Measure.SQL_TIME: durations * (durations * (sql_ns[1] - sql_ns[0]) >= least_sql_ns),
-    }
-    has_routes = any(one.label == LABEL_ROUTE and not one.is_mixture for one in handlers)
+    durations = duration_signs(left, right) * [
+        kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers
+    ]
+
+    def signs_of(measure: Measure) -> I64:
+        match MEASURE_TABLE[measure].kind:
+            case MeasureKind.OUTCOME:
+                return outcome_signs(left, right, measure, is_replayed)
+            case MeasureKind.COUNT:
+                return count_signs(left, right, measure, is_replayed)
+            case MeasureKind.WAIT:
+                return wait_signs(left, right, measure, durations)
+            case MeasureKind.DURATION:
+                return durations
+            case MeasureKind.CPU:
+                return cpu | common_cpu if len(handlers) == 1 else cpu
+
+    signs = {measure: signs_of(measure) for measure in Measure}
+    has_routes = any(handler.label == LABEL_ROUTE and not handler.is_mixture for handler in handlers)
     for at, handler in enumerate(handlers):
-        measures = [Measure.FAILURES] if has_routes and handler.is_mixture else list(Measure)
-        if sizes := {one: float(points[one][at]) for one in measures if signs[one][at]}:
-            yield HandlerChange(handler, _mean_call(left, at), _mean_call(right, at), sizes, {})
+        measures = measures_of(MeasureKind.OUTCOME) if has_routes and handler.is_mixture else Measure
+        if sizes := {measure: float(points[measure][at]) for measure in measures if signs[measure][at]}:
+            yield HandlerChange(handler, left.summary(at), right.summary(at), sizes, {})
     common = {Measure.CPU: common_cpu, Measure.DURATION: _common_durations(left, right, durations)}
-    together = next((one != 0 for one in common.values() if one.any()), None)
+    together = next((sign != 0 for sign in common.values() if sign.any()), None)
     if len(handlers) > 1 and together is not None:
-        sizes = {one: float(points[one][together].sum()) for one in common if common[one].any()}
-        before, after = (_mixed_call(one.of(together), right.calls[together]) for one in (left, right))
+        sizes = {measure: float(points[measure][together].sum()) for measure in common if common[measure].any()}
+        before, after = (side.of(together).mixed_summary(right.calls[together]) for side in (left, right))
         yield HandlerChange(WHOLE_SERVICE, before, after, sizes, {})
+
+
+def _stream_changes(
+    handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask
+) -> Iterator[HandlerChange]:
+    """Judge streams by their outcomes. All their other measures depend on how long their clients stay."""
+    signs = {measure: outcome_signs(left, right, measure, is_replayed) for measure in measures_of(MeasureKind.OUTCOME)}
+    for at, handler in enumerate(handlers):
+        if sizes := {measure: float(_points(left, right, measure)[at]) for measure in signs if signs[measure][at]}:
+            yield HandlerChange(handler, left.summary(at), right.summary(at), sizes, {})
 
 
 def _suspects(
@@ -146,19 +188,17 @@ def _suspects(
     smallest_change: float,
 ) -> Iterator[HandlerChange]:
     before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
-    known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, Measure.QUERIES}}
+    known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, *measures_of(MeasureKind.COUNT)}}
     has_grown = (after >= SUSPECT_FACTOR * before) & right.has_steps
     if len(handlers) > 2 and WHOLE_SERVICE not in known and has_grown.mean() >= 0.5 and points.sum() > 0:
-        was, now = (_mixed_call(one, right.calls) for one in (left, right))
+        was, now = (side.mixed_summary(right.calls) for side in (left, right))
         yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
     has_grown &= ((after - before) * right.calls >= SUSPECT_NS) & (points >= 100 * smallest_change)
     has_grown &= [one not in known and not one.is_mixture for one in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
     for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MAX_SUSPECTS]:
-        yield HandlerChange(
-            handlers[at], _mean_call(left, at), _mean_call(right, at), {Measure.CPU: float(points[at])}, {}
-        )
+        yield HandlerChange(handlers[at], left.summary(at), right.summary(at), {Measure.CPU: float(points[at])}, {})
 
 
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
@@ -197,27 +237,7 @@ def _new_handlers(
             if is_expensive and points >= MIN_NEW_POINTS and not (before[gone] >= MIN_RENAMED_FRACTION * cost).any():
                 sizes[measure] = points
         if sizes:
-            yield HandlerChange(handlers[at], MeanCall(0, 0.0, 0.0), _mean_call(right, at), sizes, {})
-
-
-def _mean_call(side: CallSide, at: int) -> MeanCall:
-    is_chosen, histogram = np.arange(len(side.histograms)) == at, side.histograms[at]
-    return replace(
-        _mixed_call(side.of(is_chosen), np.ones(1)), median_ns=histogram.quantile(0.5), p95_ns=histogram.quantile(0.95)
-    )
-
-
-def _mixed_call(side: CallSide, mix: F64) -> MeanCall:
-    """Return the mean call of all handlers, if their calls were in the proportions of ``mix``."""
-    mean = {one: float(np.average(side.mean(one), weights=mix)) for one in Measure}
-    return MeanCall(
-        round(side.calls.sum()),
-        mean[Measure.CPU],
-        float(np.average(side.reported_queries, weights=mix)),
-        mean[Measure.SQL_TIME],
-        mean[Measure.DURATION] or None,
-        failure_rate=mean[Measure.FAILURES] if side.has_outcomes.all() else None,
-    )
+            yield HandlerChange(handlers[at], CallSummary(), right.summary(at), sizes, {})
 
 
 def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:
@@ -237,6 +257,6 @@ def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.
     """
     points: F64 = 100 * (right.mean(measure) - left.mean(measure))
-    if measure is not Measure.FAILURES:
+    if MEASURE_TABLE[measure].kind is not MeasureKind.OUTCOME:
         points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
     return points

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from ingest.calls.measures import MeasureKind, measures_of
 from ingest.profiles.calls import WHOLE_SERVICE
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.call_summary import (
     describe_cost,
     describe_handler,
@@ -81,7 +81,11 @@ def summary_lines(
 
 def further_causes(comparison: Comparison) -> list[FunctionChange]:
     """Return the functions that caused a change, except those that the lines of changed handlers already explain."""
-    traced = [one for one in comparison.handlers or () if one.causes.keys() & {Measure.CPU, Measure.QUERIES}]
+    traced = [
+        one
+        for one in comparison.handlers or ()
+        if one.causes.keys() & {*measures_of(MeasureKind.CPU, MeasureKind.COUNT)}
+    ]
     sites = {cause.site.function for one in traced for cause in one.causes.values()}
 
     def is_explained(cost: FunctionCost | None) -> bool:

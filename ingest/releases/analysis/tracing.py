@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, Measure, UncomparedHandler
+from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
 from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
@@ -25,7 +26,7 @@ StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
 _MAX_TRACED: Final = 10
-_TIMES: Final = (Measure.DURATION, Measure.SQL_TIME)
+_TIMES: Final = measures_of(MeasureKind.DURATION, MeasureKind.WAIT)
 _EVEN_RISE: Final = "The CPU time grew across the service; a slower machine can cause that too."
 _UNEXPLAINED: Final = "it lasts much longer, but no line of your code explains that; a busy host can"
 _BUSY_HOST: Final = (
@@ -86,7 +87,7 @@ def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison
 def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
     """Return whether a handler's duration changed clearly more than the durations of the other handlers."""
     short, long = (one.left, one.right)[::sign]
-    pairs = (short.duration_ns, long.duration_ns), (short.median_ns, long.median_ns)
+    pairs = (short.mean(Measure.DURATION), long.mean(Measure.DURATION)), (short.median_ns, long.median_ns)
     return has_longer_tail(short, long, host_factor) or any(
         before
         and after
@@ -96,7 +97,7 @@ def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
 
 
 def _is_only_much_longer(one: HandlerChange, host_factor: float) -> bool:
-    before, after = (side.duration_ns or 0.0 for side in (one.left, one.right))
+    before, after = (side.mean(Measure.DURATION) for side in (one.left, one.right))
     return one.sizes.keys() <= {*_TIMES} and after >= MIN_NOTED_DURATION_FACTOR * host_factor * before
 
 
@@ -125,8 +126,9 @@ def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: Stac
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
     short, long = list(map(TimedCall, (one.left, one.right), wall, cpu))[::sign]
     if (waits := longer_waits(short, long, host_factor)) is None:
-        work_ns = long.mean.cpu_ns + long.mean.sql_ns - short.mean.cpu_ns - short.mean.sql_ns
-        has_more_work = sign in (one.signs.get(Measure.CPU), one.signs.get(Measure.QUERIES))
+        parts = measures_of(MeasureKind.CPU, MeasureKind.WAIT)
+        work_ns = sum(long.summary.mean(measure) - short.summary.mean(measure) for measure in parts)
+        has_more_work = sign in map(one.signs.get, measures_of(MeasureKind.CPU, MeasureKind.COUNT))
         return one if has_more_work and long.wait_ns - short.wait_ns <= 2 * work_ns else None
     site = grown_line(short.wall, waits) if sign > 0 else None
     return replace(one, causes={**one.causes, Measure.DURATION: cause_at(site, waits)}) if site else one
@@ -134,17 +136,19 @@ def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: Stac
 
 def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Cause]]:
     grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION, *one.causes}
-    if Measure.QUERIES in grown:
-        grown.discard(Measure.SQL_TIME)
-    for measure in sorted(grown):
+    for measure in sorted(measure for measure in grown if MEASURE_TABLE[measure].counted_by not in grown):
         before, after = read(one.handler, measure)
-        is_common = one.handler == WHOLE_SERVICE and measure is Measure.CPU and one.left.cpu_ns > 0
+        is_common = one.handler == WHOLE_SERVICE and measure is Measure.CPU and one.left.mean(Measure.CPU) > 0
         if measure is Measure.FAILURES:
             cause = failure_cause(before, after)
         else:
             before, after = without_imports(before), without_imports(after)
             site = grown_line(
-                before, after, MIN_UNEVEN_GROWTH_FACTOR * one.right.cpu_ns / one.left.cpu_ns if is_common else 1.0
+                before,
+                after,
+                MIN_UNEVEN_GROWTH_FACTOR * one.right.mean(Measure.CPU) / one.left.mean(Measure.CPU)
+                if is_common
+                else 1.0,
             )
             cause = cause_at(site, after) if site else None
         if cause is not None:

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
+from ingest.calls.measures import Measure
+from ingest.calls.summary import CallSummary
 from ingest.profiles.stacks.call_sites import NO_SITE
-from ingest.releases.analysis.call_changes import MeanCall
 from ingest.releases.analysis.code_lines import CodePath, PathValues
 from ingest.releases.analysis.thresholds import (
     BLOCKING_FACTOR,
@@ -28,14 +29,14 @@ from ingest.releases.analysis.thresholds import (
 class TimedCall(NamedTuple):
     """A handler's mean call, with its wall time and CPU time by line. The values are empty if they are unknown."""
 
-    mean: MeanCall
+    summary: CallSummary
     wall: PathValues
     cpu: PathValues
 
     @property
     def wait_ns(self) -> float:
         """The duration that is not CPU time."""
-        return max(0.0, (self.mean.duration_ns or 0.0) - self.mean.cpu_ns)
+        return max(0.0, self.summary.mean(Measure.DURATION) - self.summary.mean(Measure.CPU))
 
 
 def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathValues | None:
@@ -48,10 +49,11 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
         return None
     if not long.wall:
         least_ns = max(
-            short.wait_ns * ((1 + MIN_DURATION_CHANGE) * host_factor - 1), MIN_WAIT_TO_CPU_FACTOR * long.mean.cpu_ns
+            short.wait_ns * ((1 + MIN_DURATION_CHANGE) * host_factor - 1),
+            MIN_WAIT_TO_CPU_FACTOR * long.summary.mean(Measure.CPU),
         )
         return {} if added_ns >= least_ns else None
-    floor_ns = UNSAMPLED_NS / long.mean.calls
+    floor_ns = UNSAMPLED_NS / long.summary.calls
     all_cpu_ns = sum(long.cpu.values()) + floor_ns
 
     def least_wall_ns(path: CodePath) -> float:
@@ -69,14 +71,14 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> PathV
     rest_factor = (rest_after + BLOCKING_FACTOR * floor_ns) / (rest_before + BLOCKING_FACTOR * floor_ns)
     host_factor = max(host_factor, min(rest_factor, MAX_HOST_FACTOR))
     is_beyond_host = now >= (1 + MIN_DURATION_CHANGE) * host_factor * was or has_longer_tail(
-        short.mean, long.mean, host_factor
+        short.summary, long.summary, host_factor
     )
     if 2 * (now - was) < added_ns or not is_beyond_host:
         return None
     return {one: ns for one, ns in blocking.items() if _functions(one) in grown}
 
 
-def has_longer_tail(short: MeanCall, long: MeanCall, host_factor: float) -> bool:
+def has_longer_tail(short: CallSummary, long: CallSummary, host_factor: float) -> bool:
     """Return whether the 95th percentile grew clearly more than ``host_factor``."""
     return bool(short.p95_ns and long.p95_ns and long.p95_ns >= (1 + MIN_TAIL_CHANGE) * host_factor * short.p95_ns)
 

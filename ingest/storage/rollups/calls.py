@@ -17,7 +17,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
-from ingest.profiles.calls import BUCKET_CALLS, CALL_LABELS, FAILURES
+from ingest.profiles.call_types import BUCKET_CALLS, FAILURES
+from ingest.profiles.calls import CALL_LABELS
 from ingest.profiles.coverage import ranges
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from ingest.api.http.form import read_parts
-from ingest.profiles.calls import CALLS
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection

@@ -54,6 +54,7 @@ class View:
     name: str
     per_second: float
     work: tuple[Work, ...]
+    kind: str = ""  #: the label ``call_kind``
 
 
 def serve(
@@ -74,7 +75,8 @@ def serve(
         sums: dict[str, dict[tuple, list[float]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
         for view in views:
             method, _, route = view.name.partition(" ") if " " in view.name else ("", "", view.name)
-            own = (("method", method), ("route", route))[not method :]
+            labelled = ("call_kind", view.kind), ("method", method), ("route", route)
+            own = tuple(pair for pair in labelled if pair[1])
             calls = view.per_second * _UPLOAD_S
             for _ in range(int(calls if replay else calls * rng.uniform(0.5, 1.5) + rng.random())):
                 records, took_ns = [], 0.0

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
+from ingest.calls.reader import CallReader
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels
 from ingest.profiles.limits import Limits
@@ -16,7 +17,6 @@ from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.calls.counts import CallCounts
 from ingest.storage.head.head import Head
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.promql.scripts import LoadedSeries
@@ -122,7 +122,7 @@ class Traffic:
         start_ms, end_ms = (self.start_ms + round(1000 * one) for one in during)
         return Selection((TENANT,), _matchers(selector), CPU, start_ms, end_ms - 1)
 
-    def stored(self, call_metrics: str = "") -> tuple[Querier, CallCounts]:
+    def stored(self, call_metrics: str = "") -> tuple[Querier, CallReader]:
         """Store the profiles in a real head, and return its readers."""
         head = Head("head", TENANT, "ingester", 0)
         for labels, data in self.profiles:
@@ -130,7 +130,7 @@ class Traffic:
             assert isinstance(prepared, PreparedProfile), prepared
             head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
         querier = MemorySources({"ingester": head}).querier()
-        return querier, CallCounts(querier, lambda _: self.counters, lambda _: Limits(call_metrics=call_metrics))
+        return querier, CallReader(querier, lambda _: self.counters, lambda _: Limits(call_metrics=call_metrics))
 
     def _calls(self, process: Labels, route: Route, start_s: float, until_s: float) -> Iterator[Call]:
         while (start_s := start_s + self.rng.expovariate(route.per_second)) < until_s:

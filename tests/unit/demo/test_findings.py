@@ -7,13 +7,13 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from ingest.calls.reader import CallReader
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.findings.memory import MemoryCheck
 from ingest.findings.releases import judge_releases
 from ingest.findings.stalls import StallCheck
-from ingest.profiles.calls import CPU_TIME
+from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
-from ingest.releases.calls.counts import CallCounts
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.promql.scripts import LoadedSeries
@@ -34,7 +34,7 @@ REGRESSIONS = {
 def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = demo_hour(now_ms, TRACKING).querier()
-    comparer = PerCallComparer(querier, CallCounts(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
     releases = Releases(querier, None)  # type: ignore[arg-type]
 
     known = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {})

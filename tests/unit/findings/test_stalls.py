@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from urllib.parse import parse_qs, urlsplit
 
 from ingest.findings.findings import FindingKind
-from ingest.profiles.calls import STALL_TIME, STALLS
+from ingest.profiles.call_types import STALL_TIME, STALLS
 from tests.support.findings.tenant import CPU, Tenant
 from tests.support.profiles.stack_model import Location, plain
 

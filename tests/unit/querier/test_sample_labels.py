@@ -8,7 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 
 import phlareweb
-from ingest.profiles.calls import BUCKET_CALLS, CPU_TIME
+from ingest.profiles.call_types import BUCKET_CALLS, CPU_TIME
 from ingest.profiles.fast_path import FastPathDecoder
 from ingest.profiles.labels.selector import matchers_to_json, parse_selector
 from ingest.profiles.limits import Limits

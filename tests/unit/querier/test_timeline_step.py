@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.calls import CPU_TIME
+from ingest.profiles.call_types import CPU_TIME
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import Selection
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from ingest.calls.measures import Measure
 from ingest.findings.releases import judge_releases
-from ingest.releases.analysis.call_changes import Measure
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.documents import handler_document
 from ingest.releases.analysis.summary import caveat, sentence

@@ -12,10 +12,10 @@ from urllib.parse import parse_qsl, urlsplit
 import numpy as np
 import pytest
 
+from ingest.calls.measures import Measure
 from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
 from ingest.findings.releases import judge_releases, waiting_releases
 from ingest.releases.analysis.documents import comparison_document
-from ingest.releases.calls.statistics import read_call_stats
 from ingest.releases.comparer import PerCallComparer
 from ingest.releases.detection import Releases
 from tests.support.comparing.requests import View, Work, serve
@@ -183,11 +183,12 @@ def test_a_little_new_work_in_every_request_is_found() -> None:
 def test_statistics_agree_with_the_true_durations_of_uneven_pods() -> None:
     traffic = Traffic()
     runs = serve(traffic, (0, 200), SITE, pod="a"), serve(traffic, (50, 120), SITE, busy=3, pod="b")
-    found = read_call_stats(traffic.stored()[0], traffic.selection("{}", (0, 200))).value
-    assert len(found) == len(SITE)
-    for key, stats in found.items():
-        true = [*runs[0][key.handler.title], *runs[1][key.handler.title]]
-        assert (stats.calls, stats.duration_ns, stats.failure_rate) == (len(true), pytest.approx(sum(true)), 0)
+    summaries = traffic.stored()[1].summaries(traffic.selection("{}", (0, 200)), list(Measure), by_handler=True).value
+    assert len(summaries) == len(SITE)
+    for (group, _), stats in summaries.items():
+        true = [*runs[0][group.handler.title], *runs[1][group.handler.title]]
+        assert (stats.calls, stats.total(Measure.DURATION)) == (len(true), pytest.approx(sum(true)))
+        assert stats.mean_or_none(Measure.FAILURES) == 0
         for q in (0.5, 0.95):
             assert stats.histogram.quantile(q) == pytest.approx(np.quantile(true, q, method="inverted_cdf"), rel=0.04)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from ingest.calls.reader import CallReader
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.profiles.limits import Limits
-from ingest.releases.calls.counts import CallCounts
 from ingest.releases.comparer import PerCallComparer
 from ingest.reports.report import Reporter
 from ingest.reports.report_document import report_document
@@ -35,7 +35,7 @@ def test_the_cause_is_named_and_drawn(minute: int) -> None:
 
 def test_the_summary_names_no_line_of_a_library_if_routes_have_their_own() -> None:
     querier = demo_hour(NOW_MS - 60_000, STREAMS[-1:]).querier()
-    comparer = PerCallComparer(querier, CallCounts(querier, lambda _: None, lambda _: Limits()))
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: None, lambda _: Limits()))
     reporter = Reporter(querier, comparer, TENANT, "version", (), lambda: True)
     report = reporter.report("tracking", Period.of(NOW_MS - 7 * 24 * HOUR_MS, NOW_MS))
     summary = report_document(report, Style(visible)).summary[0]

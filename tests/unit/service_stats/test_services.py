@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.releases.calls.costs import CallCosts
+from ingest.releases.call_costs import CallCosts
 from ingest.releases.detection import Releases
 from ingest.service_stats.reader import PageReader
 from ingest.service_stats.services import read_services, with_calls
@@ -49,7 +49,7 @@ def test_pages_and_the_table_of_calls_show_the_true_rates(
 ) -> None:
     traffic = uploading(*lengths_s)
     (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', during)
-    reader, untyped = PageReader(querier, ""), replace(sel, profile_type=None)
+    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
 
     [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
     [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
@@ -63,7 +63,7 @@ def test_rates_of_overlapping_pods_include_the_idle_time_between_them() -> None:
     traffic.profiles += uploading(3, 10, after_ms=6_100, pod="b").profiles
     traffic.profiles += uploading(10, 4.5, after_ms=67_200, pod="c").profiles  # until 81.7 s
     (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', (-1800, 1800))
-    reader, untyped = PageReader(querier, ""), replace(sel, profile_type=None)
+    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
 
     [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
     [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows

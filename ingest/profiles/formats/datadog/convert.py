@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.budget import check_json_values
-from ingest.profiles.calls import CALLS
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.endpoint_counts import calls_profile

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from ingest.profiles.calls import CALLS, LABEL_ENDPOINT
+from ingest.profiles.call_types import CALLS
+from ingest.profiles.calls import LABEL_ENDPOINT
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,

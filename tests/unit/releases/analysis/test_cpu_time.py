@@ -3,8 +3,10 @@
 import numpy as np
 import pytest
 
+from ingest.calls.measures import Measure
+from ingest.calls.totals import CallTotals
 from ingest.profiles.durations import DurationHistogram
-from ingest.releases.analysis.call_totals import CallSide, CallTotals
+from ingest.releases.analysis.call_side import CallSide, merged
 from ingest.releases.analysis.cpu_time import cpu_signs
 
 STEPS = 12
@@ -16,8 +18,8 @@ def side(rare_calls: int, rare_ms: float, seed: int) -> CallSide:
     calls[:, -1] = 0
     calls[np.linspace(0, STEPS - 1, rare_calls).astype(int), -1] = 1
     cpu_ns = calls * [30, 30, 30, 30, rare_ms] * 1e6 * np.random.default_rng(seed).uniform(0.97, 1.03, calls.shape)
-    steps = CallTotals(calls, calls * 0, cpu_ns, calls * 0, cpu_ns, calls * 0)
-    return CallSide(steps, steps.merged(1), [DurationHistogram()] * 5, cpu_ns.sum())
+    steps = CallTotals(calls, {Measure.CPU: cpu_ns, Measure.DURATION: cpu_ns})
+    return CallSide(steps, merged(steps, 1), [DurationHistogram()] * 5, cpu_ns.sum())
 
 
 @pytest.mark.parametrize(("baseline_calls", "factor", "sign"), [(5, 1.25, 0), (5, 1.4, 1), (10, 1.25, 1)])

@@ -3,9 +3,12 @@
 import numpy as np
 import pytest
 
+from ingest.calls.measures import Measure
+from ingest.calls.totals import CallTotals
 from ingest.profiles.calls import Handler
 from ingest.profiles.durations import DurationHistogram
-from ingest.releases.analysis.call_totals import CallSide, CallTotals
+from ingest.releases.analysis.call_side import CallSide, merged
+from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.per_call import propose_changes
 
 
@@ -14,12 +17,15 @@ def side(queries: list[int]) -> CallSide:
     calls = np.full((len(queries), 1), 5.0)
     cpu_ns = calls * 1e7
     cpu_ns[0] *= 10
-    steps = CallTotals(calls, calls * 0, cpu_ns, np.array(queries, float)[:, None], cpu_ns, calls * 0)
-    return CallSide(steps, steps.merged(1), [DurationHistogram()], cpu_ns.sum())
+    steps = CallTotals(
+        calls, {Measure.CPU: cpu_ns, Measure.DURATION: cpu_ns, Measure.QUERIES: np.array(queries, float)[:, None]}
+    )
+    return CallSide(steps, merged(steps, 1), [DurationHistogram()], cpu_ns.sum())
 
 
 @pytest.mark.parametrize("first", [[150, 110], [900, 130]], ids=["a call spans two steps", "a cache is filled"])
 def test_queries_per_call_stay_exact(first: list[int]) -> None:
-    proposal = propose_changes([Handler("route", "/books")], side([5] * 14), side(first + [130] * 12), 0.01)
+    proposal = propose_changes([Handler("route", "/books")], side([5] * 14), side(first + [130] * 12), 0.01, {})
     (change,) = proposal.comparison.changes
-    assert (change.left.queries, change.right.queries) == (1, 26)
+    assert (change.left.mean(Measure.QUERIES), change.right.mean(Measure.QUERIES)) == (1, 26)
+    assert describe_handler(change).endswith("The means leave out 10 warm-up requests.")

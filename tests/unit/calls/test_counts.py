@@ -6,9 +6,9 @@ from statistics import fmean
 
 import pytest
 
-from ingest.releases.calls.counts import CallSource, CountedCalls
-from ingest.releases.calls.steps import step_length_ms
-from tests.support.comparing.traffic import BACKGROUND_CORES, CPU, Route, Traffic
+from ingest.calls.series import CallSource, CountedCalls
+from ingest.calls.steps import step_length_ms
+from tests.support.comparing.traffic import BACKGROUND_CORES, Route, Traffic
 from tests.support.querying.memory_sources import NOW_MS
 
 SHOP, HOUR, STEP_MS = '{service_name="shop"}', (0, 3600), 120_000
@@ -17,15 +17,15 @@ NEVER = (0, 0)
 
 
 def counted(traffic: Traffic, selector: str = SHOP, metric: str = "", step_ms: int = STEP_MS) -> CountedCalls:
-    return traffic.stored(metric)[1].of(traffic.selection(selector, HOUR), step_ms, ("version",)).value
+    return traffic.stored(metric)[1].series(traffic.selection(selector, HOUR), step_ms, ("version",)).value
 
 
 def totals(found: CountedCalls, route: str, version: str | None = None) -> tuple[float, float]:
     """Return the covered calls of a route, and their mean CPU time in milliseconds."""
     own = [one for one in found.series if one.handler and one.handler.name == route]
     own = [one for one in own if version is None or ("version", version) in one.process]
-    calls = sum(one.calls[one.covered].sum() for one in own)
-    return calls, sum(one.values[CPU][one.covered].sum() for one in own if CPU in one.values) / calls / 1e6
+    calls = sum(one.totals.calls[one.covered].sum() for one in own)
+    return calls, sum(one.cost[one.covered].sum() for one in own if one.cost is not None) / calls / 1e6
 
 
 def test_counts_and_cpu_time_equal_the_ledger_on_uneven_pods() -> None:
@@ -36,7 +36,7 @@ def test_counts_and_cpu_time_equal_the_ledger_on_uneven_pods() -> None:
     for route in ("/cart", "/search"):
         calls = traffic.calls(route)
         assert totals(found, route) == (len(calls), pytest.approx(fmean(one.cpu_ms for one in calls)))
-    outside_ns = sum(one.values[CPU].sum() for one in found.series if one.handler is None)
+    outside_ns = sum(one.cost.sum() for one in found.series if one.handler is None)
     assert outside_ns == pytest.approx(BACKGROUND_CORES * (3590 + 1200 + 800) * 1e9, rel=0.01)
 
 
@@ -99,7 +99,7 @@ def test_pods_are_summed_unless_they_lack_counts(hours: int) -> None:
     calls = traffic.calls("/cart")
     traffic.run((0, 45), [Route("/cart", 2, 500)], NEVER, pod="old")
     sel = traffic.selection(SHOP, (0, hours * 3600))
-    found = traffic.stored()[1].of(sel, step_length_ms(sel, 20, 1)).value
+    found = traffic.stored()[1].series(sel, step_length_ms(sel, 20, 1)).value
     assert {dict(one.process).get("pod") for one in found.series} == {None, "old"}
     assert totals(found, "/cart") == (len(calls), pytest.approx(fmean(one.cpu_ms for one in calls)))
     assert hours == 1 or not (found.edges_ms[1:-1] % 3_600_000).any()

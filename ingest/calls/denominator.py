@@ -11,13 +11,14 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from ingest.profiles.calls import COUNT_NAMES, LABEL_TASK, Handler
+from ingest.calls.coverage import longest_run
+from ingest.calls.notes import coverage_notes, source_notes, uncovered_steps
+from ingest.calls.series import CallSource, CountedCalls
+from ingest.profiles.call_types import COUNT_NAMES
+from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.labels.selector import Matcher, make_matcher
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import Selection
-from ingest.releases.calls.counts import CallSource, CountedCalls
-from ingest.releases.calls.coverage import longest_run
-from ingest.releases.calls.notes import coverage_notes, source_notes, uncovered_steps
 from ingest.text.units import shown_ns
 from ingest.time_units import NS_PER_MS
 
@@ -47,13 +48,15 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
     # The profiler that counts calls also counts queries and stalls. It sends no query or stall profile if the count is
     # 0.
     is_complete = counted.source is CallSource.PROFILE and kind.name in COUNT_NAMES
-    first, end = (0, counted.steps) if is_complete else longest_run(~uncovered_steps(series, kind, counted.steps))
+    first, end = (0, counted.steps) if is_complete else longest_run(~uncovered_steps(series, counted.steps))
     calls: dict[Handler, float] = defaultdict(float)
     for one in series:
-        if one.handler is not None and (count := float((one.calls * (one.covered | is_complete))[first:end].sum())):
+        if one.handler is not None and (
+            count := float((one.totals.calls * (one.covered | is_complete))[first:end].sum())
+        ):
             calls[one.handler] += count
     if not calls:
-        notes = coverage_notes(counted, kind, "Narrow the selector or the time range to exclude them.")
+        notes = coverage_notes(counted, "Narrow the selector or the time range to exclude them.")
         return Denominator(None, sel, notes or ("No calls were counted in processes with this profile type.",))
     found = list(_handler_matchers(label, calls, handlers))
     matchers = [one for one in found if isinstance(one, Matcher)]
@@ -66,7 +69,7 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
         left_out.append(
             f"Only {when} UTC is shown: the longest interval in which all selected processes counted calls."
         )
-    if not is_complete and any(one.calls.any() and kind not in one.values for one in series):
+    if not is_complete and any(one.totals.calls.any() and one.cost is None for one in series):
         left_out.append("Calls in processes that lack this profile type are excluded.")
     if len(calls) > 1 or len(series) < len(counted.series):
         noun = "tasks" if label == LABEL_TASK else "requests"

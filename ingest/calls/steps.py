@@ -14,10 +14,10 @@ import numpy as np
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
-from ingest.releases.queries import QueryLog
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer ranges are read in steps of whole UTC hours, which roll-ups can serve.
@@ -43,6 +43,12 @@ def origin_ms(start_ms: int, end_ms: int, step_ms: int) -> int:
     return start_ms - start_ms % MS_PER_HOUR if is_aligned else start_ms
 
 
+def of_types(sel: Selection, types: Sequence[ProfileType]) -> Selection:
+    """Return a selection of several profile types."""
+    any_type = Matcher(LABEL_PROFILE_TYPE, "=~", "|".join(re.escape(profile_type.id) for profile_type in types))
+    return replace(sel, matchers=(*sel.matchers, any_type), profile_type=None)
+
+
 def totals_by_type(
     querier: Querier,
     sel: Selection,
@@ -53,9 +59,8 @@ def totals_by_type(
 ) -> QueryResult[list[Totals]]:
     """Like :meth:`Querier.totals`, for each of ``kinds``. One query is cheaper, and sees each upload for all types."""
     log = QueryLog()
-    any_kind = Matcher(LABEL_PROFILE_TYPE, "=~", "|".join(re.escape(one.id) for one in kinds))
-    sel = replace(sel, matchers=(*sel.matchers, any_kind), profile_type=None)
-    every, found = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []
+    sel = of_types(sel, kinds)
+    every, by_type = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []
     places = [bisect_left(labels, (LABEL_PROFILE_TYPE,)) for labels in every.groups]
     type_ids = np.array([labels[at][1] for labels, at in zip(every.groups, places, strict=True)], object)
     others = [labels[:at] + labels[at + 1 :] for labels, at in zip(every.groups, places, strict=True)]
@@ -63,8 +68,8 @@ def totals_by_type(
         is_own = type_ids == kind.id
         groups, rows = list(compress(others, is_own.tolist())), is_own[every.group]
         group = (np.cumsum(is_own) - 1)[every.group[rows]]
-        found.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
-    return log.result(found)
+        by_type.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
+    return log.result(by_type)
 
 
 def aligned_totals(

@@ -1,0 +1,39 @@
+"""The profile types for calls, SQL queries and event-loop stalls.
+
+Counts are stored as ordinary additive profiles, with the same labels as the process's CPU profile. Selectors, roll-ups,
+retention and deduplication therefore need no special handling for counts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ingest.profiles.labels.profile_type import ProfileType
+
+CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
+WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
+CALLS: Final = ProfileType("calls", "calls", "count", "", "")
+#: Wall time of the completed calls.
+CALL_DURATION: Final = ProfileType("calls", "duration", "nanoseconds", "", "")
+#: The calls and their wall time by bucket, see :mod:`ingest.profiles.durations`.
+BUCKET_CALLS: Final = ProfileType("call_durations", "calls", "count", "", "")
+BUCKET_DURATION: Final = ProfileType("call_durations", "duration", "nanoseconds", "", "")
+#: Failed calls. The leaf frame names the exception's class or the HTTP status.
+FAILURES: Final = ProfileType("call_failures", "failures", "count", "", "")
+#: The samples of the slowest and of some failed calls.
+SAMPLED_WALL: Final = ProfileType("call_samples", "wall", "nanoseconds", "", "")
+SAMPLED_CPU: Final = ProfileType("call_samples", "cpu", "nanoseconds", "", "")
+SAMPLED_CALLS: Final = ProfileType("call_samples", "calls", "count", "", "")
+QUERIES: Final = ProfileType("sql", "queries", "count", "", "")
+QUERY_DURATION: Final = ProfileType("sql", "duration", "nanoseconds", "", "")
+#: Samples of long calls are sent at once, with ``call_state="running"``. When the call ends, they are sent again as
+#: these types. The cost of the finished calls is therefore the usual type without that label, plus its backlog.
+BACKLOG_WALL: Final = ProfileType("call_backlog", "backlog_wall", "nanoseconds", "", "")
+BACKLOG_CPU: Final = ProfileType("call_backlog", "backlog_cpu", "nanoseconds", "", "")
+BACKLOG_QUERIES: Final = ProfileType("call_backlog", "backlog_queries", "count", "", "")
+BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "", "")
+STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
+STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
+#: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
+MAIN_COUNTS: Final = (CALLS, BUCKET_CALLS, FAILURES, SAMPLED_WALL, QUERIES, BACKLOG_WALL, STALL_TIME)
+COUNT_NAMES: Final = frozenset(main.name for main in MAIN_COUNTS)
