@@ -11,7 +11,7 @@ import numpy as np
 
 from ingest.profiles.exports.frames import colour, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-from ingest.reports.usage import Steps
+from ingest.service_stats.usage import Steps
 from ingest.text.units import share
 
 ROW_PIXELS: Final = 18

@@ -21,7 +21,7 @@ from ingest.releases.call_costs import CallCosts, CallTable
 from ingest.releases.comparer import Comparer
 from ingest.releases.detection import Release
 from ingest.reports.explanation import Explainer, Explanation
-from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
+from ingest.service_stats.usage import Period, Steps, Usage, UsageReader, average
 from ingest.time_units import MS_PER_HOUR
 
 #: Maximum number of comparisons in a report, and of comparisons with flame graphs.
@@ -111,10 +111,13 @@ class Reporter:
 
         Later errors are recorded in the report's ``failures``.
         """
-        reader = UsageReader(self.querier, self.tenant, _of_service(service) if service else (), self.release_label)
+        reader = UsageReader(self.querier, (self.tenant,), _of_service(service) if service else (), self.release_label)
         period, services, before = reader.read(requested)
         without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
-        memory, running = reader.memory(period), reader.running(period, services)
+        memory = {
+            name: usage.average.value for name, usage in reader.memory(period.from_ms + 1, period.until_ms).items()
+        }
+        running = {name: current.value for name, current in reader.running(period, services).items()}
         report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(MIN_CORES, _PART_OF_ALL * report.cores)

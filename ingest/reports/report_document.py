@@ -25,8 +25,8 @@ from ingest.reports.comparison_document import SHARES, comparison_section, compa
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.reports.pictures import Chart, Tick, flames, tick
 from ingest.reports.report import Event, Report
-from ingest.reports.usage import Period, Steps, Usage, added, average
 from ingest.reports.wording import Style, change, format_time, length, number
+from ingest.service_stats.usage import Period, Steps, Usage, added, average
 from ingest.text.units import counted, quantity, share
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 

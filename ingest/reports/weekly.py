@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol
 from ingest.reports import markdown
 from ingest.reports.report import Event, Report
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period
 from ingest.reports.wording import Style
+from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 
 #: 1970-01-05 00:00 UTC.

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from itertools import pairwise
-from statistics import fmean
-from typing import Any, Final
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import chain, pairwise
+from typing import Any, Final, TypeVar
 
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+import numpy as np
+
 from ingest.querier.costs import averaging_start
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
-from ingest.releases.current import CurrentRelease, Rollback, current_in, current_releases
-from ingest.service_stats.reader import including
-from ingest.time_units import MS_PER_SECOND, NS_PER_MS
+from ingest.querier.types import QueryResult, Selection
+from ingest.releases.current import Rollback
+from ingest.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, UsageReader, added
+from ingest.time_units import MS_PER_SECOND
 
-#: A service is compared with the preceding period only if that period has enough profiles. They must cover at least
-#: this fraction of the time that profiles cover in the range.
-_ENOUGH: Final = 0.9
 #: The minimum increases at which a service is flagged. The first is relative to the service's earlier usage, and the
 #: second to the cores of all services.
 _RISE: Final = 0.2
@@ -35,7 +31,8 @@ _FINE_STEPS: Final = 10_000
 _MISSED_STEPS: Final = 2
 
 #: One value per step of a range; None for a step without profiles.
-Steps = tuple[float | None, ...]
+OptionalSteps = tuple[float | None, ...]
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,20 +69,20 @@ class ServiceUsage:
     release: str = ""  #: newest release that is still running; empty if the service has no release label
     previous_release: str = ""  #: set only if the newest release started within the range
     rollback: Rollback | None = None  #: set only if it happened within the range
-    cores_by_step: Steps = ()
-    memory_by_step: Steps = ()
+    cores_by_step: OptionalSteps = ()
+    memory_by_step: OptionalSteps = ()
 
     def reasons(self, cores_of_all: float) -> tuple[str, ...]:
         """Return the reasons why the service needs attention. Each is a phrase to display after the service's name."""
-        found = []
+        reasons = []
         if self.cores.has_risen and self.cores.rise > _PART_OF_ALL * cores_of_all:
             since = f"; release {self.release} is new" if self.previous_release else ""
             if self.rollback is not None:
                 since = f"; release {self.rollback.withdrawn} was rolled back"
-            found.append(f"uses {self.cores.rise:.2g} cores more than before{since}")
+            reasons.append(f"uses {self.cores.rise:.2g} cores more than before{since}")
         if self.memory.has_risen:
-            found.append(f"has {self.memory.rise / (self.memory.before or 1):.0%} more memory in use than before")
-        return tuple(found)
+            reasons.append(f"has {self.memory.rise / (self.memory.before or 1):.0%} more memory in use than before")
+        return tuple(reasons)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,176 +95,101 @@ class Overview:
     @property
     def cores(self) -> float:
         """Total CPU usage of all services, in cores."""
-        return sum(one.cores.now or 0 for one in self.services)
+        return sum(service.cores.now or 0 for service in self.services)
 
 
 def overview(
     querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
 ) -> QueryResult[Overview]:
     """Return the usage of all services in a range. Raises QueryRejectedError and UnavailableError."""
-    types = querier.profile_types(tenants, start_ms, end_ms)
-    step_ms = max(1, (end_ms - start_ms) // _STEPS)
-    # A point covers the step that ends at its timestamp, so the first point is one step after the start.
-    steps = {one: Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms) for one in types.value}
-    services: dict[str, ServiceUsage] = {}
     results: list[QueryResult[Any]] = []
-    for one in (one for one in types.value if one.is_gauge and one.sample_unit == "bytes"):
-        results.append(querier.select_series(steps[one], step_ms, (LABEL_SERVICE_NAME,), None, average=False))
-        held = _by_service(results[-1].value, "")
-        for name, memory in _memory(querier, replace(steps[one], start_ms=start_ms), results).items():
-            usage = services.get(name, ServiceUsage(name))
-            if (memory.now or 0) >= (usage.memory.now or 0):
-                by_step = held.get(name, _Points()).by_step(end_ms, step_ms, 1)
-                services[name] = replace(usage, memory=memory, memory_type=one.id, memory_by_step=by_step)
-    cpu = {one: _cpu(querier, steps[one], step_ms, release_label, results) for one in types.value if one.is_cpu_time}
-    from_ms = start_ms
+
+    def recorded(result: QueryResult[T]) -> T:
+        results.append(result)
+        return result.value
+
+    reader, step_ms = UsageReader(querier, tenants, (), release_label, recorded), max(1, (end_ms - start_ms) // _STEPS)
+    period = Period(end_ms - _STEPS * step_ms, step_ms, _STEPS)
+    services, usages, from_ms = _memory(reader, period, start_ms), reader.cores(period), start_ms
     if averaging_start(start_ms, end_ms, end_ms) > start_ms:  # in a short range, the first profile makes no difference
-        firsts = (_first_ms(querier, steps[one], step_ms, timelines) for one, timelines in cpu.items())
-        from_ms = averaging_start(start_ms, end_ms, min(firsts, default=start_ms))
-    for one, timelines in cpu.items():
-        releases = _releases(querier, steps[one], release_label, timelines, step_ms, results)
-        for name, lines in timelines.items():
-            usage = services.get(name, ServiceUsage(name))
-            cores = lines.cores(start_ms, max(1, end_ms - from_ms) * NS_PER_MS)
-            if (cores.now or 0) >= (usage.cores.now or 0):  # if two profilers cover the service, use the higher value
-                release, rollback = releases[name].value, releases[name].rollback
-                services[name] = replace(
-                    usage,
-                    cores=cores,
-                    cpu_type=one.id,
-                    release=release,
-                    previous_release=lines.previous_release(release, start_ms),
-                    rollback=rollback if rollback is not None and rollback.at_ms >= start_ms else None,
-                    cores_by_step=lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS),
-                )
-    used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
-    used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
-    sources = together([types.sources, *(one.sources for one in results)])
-    return QueryResult(Overview(tuple(used), from_ms), sources, sum(one.profiles for one in results))
-
-
-def _cpu(
-    querier: Querier, steps: Selection, step_ms: int, release_label: str, results: list[QueryResult[Any]]
-) -> Mapping[str, _Points]:
-    """Return each service's CPU timeline for the selection ``steps`` and for the equally long period before it.
-
-    The query results are appended to ``results``.
-    """
-    group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
-    before = replace(steps, start_ms=steps.start_ms - _STEPS * step_ms, end_ms=steps.start_ms - step_ms)
-    found = [querier.select_series(one, step_ms, group_by, None, average=False) for one in (before, steps)]
-    results += found
-    return _by_service((line for result in found for line in result.value), release_label)
-
-
-def _first_ms(querier: Querier, steps: Selection, step_ms: int, timelines: Mapping[str, _Points]) -> int:
-    """Return the time of the first profile in the selection ``steps``, rounded up.
-
-    If there are no profiles, return the end of the selection.
-    """
-    ends = (time_ms for lines in timelines.values() for time_ms in lines.steps if time_ms >= steps.start_ms)
-    end_ms, fine_ms = min(ends, default=steps.end_ms), max(MS_PER_SECOND, step_ms // _FINE_STEPS)
-    first_step = replace(steps, start_ms=end_ms - step_ms + fine_ms, end_ms=end_ms)
-    lines = querier.select_series(first_step, fine_ms, (), None, average=False).value
-    return min((line.timestamps_ms[0] for line in lines), default=end_ms)
-
-
-def _releases(
-    querier: Querier,
-    sel: Selection,
-    label: str,
-    timelines: Mapping[str, _Points],
-    step_ms: int,
-    results: list[QueryResult[Any]],
-) -> Mapping[str, CurrentRelease]:
-    """Return the current release of each service. Query results are appended to ``results``.
-
-    The steps of a long range are too coarse to show which release is running at the end of the range. Services with
-    several releases are therefore queried again with one-minute steps. The coarse ``timelines`` are still used for
-    stopped services and for earlier rollbacks.
-    """
-    seen = {name: lines.times_by_release() for name, lines in timelines.items()}
-    found = {name: current_in(times, step_ms) for name, times in seen.items()}
-    changed = [name for name, times in seen.items() if len(times) > 1]
-    if not changed:
-        return found
-    with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
-        results.append(current_releases(querier, including(sel, changed), label))
-        for name, exact in results[-1].value.items():
-            if name in changed and (exact.rollback is not None or exact.value != found[name].value):
-                found[name] = exact
-    return found
-
-
-def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, Amount]:
-    """Return each service's average memory in use. The query results are appended to ``results``."""
-    earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
-    found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
-    results += found
-    before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in result.value} for result in found)
-    return {
-        name: Amount(
-            one.value,
-            before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
+        from_ms = averaging_start(start_ms, end_ms, _first_ms(reader, period, usages, start_ms))
+    running = reader.running(period, usages)
+    for usage in usages:
+        release, rollback = running[usage.name].value, running[usage.name].rollback
+        services[usage.name] = replace(
+            services.get(usage.name, ServiceUsage(usage.name)),
+            cores=_cores(usage, step_ms / max(1, end_ms - from_ms)),
+            cpu_type=usage.cpu_type.id,
+            release=release,
+            previous_release=_previous_release(usage, period, release),
+            rollback=rollback if rollback is not None and rollback.at_ms >= start_ms else None,
+            cores_by_step=_optional(usage.line),
         )
-        for name, one in now.items()
-    }
+    used = [service for service in services.values() if (service.cores.now, service.memory.now) != (None, None)]
+    used.sort(key=lambda service: (-(service.cores.now or 0), -(service.memory.now or 0), service.name))
+    sources = together([result.sources for result in results])
+    return QueryResult(Overview(tuple(used), from_ms), sources, sum(result.profiles for result in results))
 
 
-@dataclass(slots=True)
-class _Points:
-    """The timeline of one service. Maps each timestamp, in Unix milliseconds, to the value of each release."""
-
-    steps: dict[int, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
-
-    def cores(self, start_ms: int, range_ns: int) -> Amount:
-        """Return the average CPU usage in cores within the range, and the average before the range for comparison.
-
-        Both averages represent the same number of steps with profiles. The earlier average is computed from the latest
-        such steps before the range, and is None if there are too few of them.
-        """
-        used = sorted((time_ms, sum(step.values())) for time_ms, step in self.steps.items())
-        now = [value for time_ms, value in used if time_ms > start_ms]
-        before = [value for time_ms, value in used if time_ms <= start_ms][-len(now) :]
-        if not now:
-            return Amount()
-        # Allow one step fewer, because profiles may be less frequent than steps.
-        is_enough = before and len(before) >= min(len(now) - 1, _ENOUGH * len(now))
-        return Amount(sum(now) / range_ns, len(now) * fmean(before) / range_ns if is_enough else None)
-
-    def by_step(self, end_ms: int, step_ms: int, unit: int) -> Steps:
-        """Return the sum over all releases for each step of the range, divided by ``unit``."""
-        found = (self.steps.get(end_ms - back * step_ms) for back in reversed(range(_STEPS)))
-        return tuple(None if step is None else sum(step.values()) / unit for step in found)
-
-    def times_by_release(self) -> dict[str, list[int]]:
-        """Return the timestamps at which each release has profiles, in ascending order."""
-        seen: dict[str, list[int]] = defaultdict(list)
-        for time_ms in sorted(self.steps):
-            for release in self.steps[time_ms].keys() - {""}:
-                seen[release].append(time_ms)
-        return dict(seen)
-
-    def previous_release(self, release: str, start_ms: int) -> str:
-        """Return the release that preceded ``release``.
-
-        The result is empty unless ``release`` was deployed or redeployed during the range.
-        """
-        seen = self.times_by_release()
-        own = seen.pop(release, None)
-        if own is None or not seen:
-            return ""
-        previous = max(seen, key=lambda one: (seen[one][-1], seen[one][0], one))
-        index = {time_ms: at for at, time_ms in enumerate(sorted(self.steps))}
-        returns = (at for before, at in pairwise(own) if index[at] - index[before] > 1 + _MISSED_STEPS)
-        began_ms = max(returns, default=own[0])
-        return previous if began_ms > max(start_ms, seen[previous][0]) else ""
+def _memory(reader: UsageReader, period: Period, start_ms: int) -> dict[str, ServiceUsage]:
+    """Return the services that have memory profiles, without their CPU usage."""
+    usages, services = reader.memory(start_ms, period.until_ms), {}
+    for gauge in {usage.profile_type for usage in usages.values()}:
+        lines, earlier = (
+            reader.lines(period, gauge),
+            reader.averages(gauge, 2 * start_ms - period.until_ms, start_ms - 1),
+        )
+        for name, (profile_type, now) in usages.items():
+            if profile_type == gauge:
+                is_comparable = name in earlier and earlier[name].covered_ms >= MIN_COVERAGE * now.covered_ms
+                amount = Amount(now.value, earlier[name].value if is_comparable else None)
+                by_step = _optional(lines.get((name, ""), np.full(period.steps, np.nan)))
+                services[name] = ServiceUsage(name, memory=amount, memory_type=gauge.id, memory_by_step=by_step)
+    return services
 
 
-def _by_service(lines: Iterable[TimeSeries], release_label: str) -> Mapping[str, _Points]:
-    found: dict[str, _Points] = defaultdict(_Points)
-    for line in lines:
-        labels = dict(line.labels)
-        for time_ms, value in zip(line.timestamps_ms, line.values, strict=True):
-            found[labels.get(LABEL_SERVICE_NAME, "")].steps[time_ms][labels.get(release_label, "")] = value
-    return found
+def _cores(usage: Usage, step_fraction: float) -> Amount:
+    """Return the average cores in the range and before it. A step is ``step_fraction`` of the time to average over.
+
+    Both averages represent the same number of steps with profiles. The earlier one is computed from the latest such
+    steps before the range, and is None if there are too few of them.
+    """
+    now = usage.line[np.isfinite(usage.line)]
+    if not len(now):
+        return Amount()
+    earlier = added([np.full(_STEPS, np.nan), *usage.by_release_before.values()])
+    before = earlier[np.isfinite(earlier)][-len(now) :]
+    # Allow one step fewer, because profiles may be less frequent than steps.
+    is_enough = len(before) >= max(1, min(len(now) - 1, MIN_COVERAGE * len(now)))
+    return Amount(
+        float(now.sum()) * step_fraction, len(now) * float(before.mean()) * step_fraction if is_enough else None
+    )
+
+
+def _first_ms(reader: UsageReader, period: Period, usages: Sequence[Usage], default_ms: int) -> int:
+    """Return the time of the first CPU profile in a period, rounded up, or ``default_ms`` if there is none."""
+    firsts, fine_ms = [], max(MS_PER_SECOND, period.step_ms // _FINE_STEPS)
+    for cpu_type in {usage.cpu_type for usage in usages}:
+        total = added([usage.line for usage in usages if usage.cpu_type == cpu_type])
+        for step in np.flatnonzero(np.isfinite(total))[:1].tolist():
+            sel = Selection(reader.tenants, (), cpu_type, period.time_of(step) + fine_ms, period.time_of(step + 1))
+            lines = reader.querier.select_series(sel, fine_ms, (), None, average=False).value
+            firsts.append(min((line.timestamps_ms[0] for line in lines), default=sel.end_ms))
+    return min(firsts, default=default_ms)
+
+
+def _previous_release(usage: Usage, period: Period, release: str) -> str:
+    """Return the release that preceded ``release``, if that was deployed or redeployed during the period."""
+    seen = usage.seen(period)
+    index = {time_ms: at for at, time_ms in enumerate(sorted({*chain(*seen.values())}))}
+    own = seen.pop(release, None)
+    if own is None or not seen:
+        return ""
+    previous = max(seen, key=lambda name: (seen[name][-1], seen[name][0], name))
+    returns = (at for before, at in pairwise(own) if index[at] - index[before] > 1 + _MISSED_STEPS)
+    began_ms = max(returns, default=own[0])
+    return previous if began_ms >= period.from_ms and began_ms > seen[previous][0] else ""
+
+
+def _optional(line: Steps) -> OptionalSteps:
+    return tuple(None if math.isnan(value) else value for value in line.tolist())

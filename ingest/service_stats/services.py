@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final
@@ -20,11 +19,12 @@ from ingest.profiles.call_types import CALLS, COUNT_NAMES
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
-from ingest.querier.types import QueryRejectedError, Selection
-from ingest.releases.current import CurrentRelease, current_in, current_releases
+from ingest.querier.types import Selection
+from ingest.releases.current import CurrentRelease
 from ingest.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
+from ingest.service_stats.current import read_current
 from ingest.service_stats.memory import read_memory
-from ingest.service_stats.reader import PageReader, including, release_of
+from ingest.service_stats.reader import PageReader, release_of
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 _RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
@@ -124,10 +124,11 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
     types = _read_types(reader, sel)
     memory = cache(lambda: dict(_read_memory(reader, sel, types)))
     found: dict[str, ServiceSummary] = {}
-    for kind, names in _by_type({name: one.main for name, one in types.items()}).items():
+    for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
         typed = replace(sel, profile_type=kind)
         activities = read_activity(reader, typed, names)
-        current = _read_current(reader, typed, activities)
+        seen = {name: activity.seen() for name, activity in activities.items()}
+        current = read_current(reader.querier, typed, reader.release_label, seen, step_of(sel), reader.log.value)
         exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
             if name in found and found[name].activity.total >= activity.total:
@@ -189,25 +190,5 @@ def _read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
 
 
 def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:
-    for kind, names in _by_type({name: [one.memory] for name, one in types.items() if one.memory}).items():
+    for kind, names in _by_type({name: [own.memory] for name, own in types.items() if own.memory}).items():
         yield from read_memory(reader, replace(sel, profile_type=kind), names).items()
-
-
-def _read_current(
-    reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
-) -> dict[str, CurrentRelease]:
-    """Return each service's current release.
-
-    Services with several releases are read again as the findings read them: long steps cannot show which release runs
-    now, and a short range cannot show that a release is a rollback.
-    """
-    step_ms = step_of(sel)
-    found = {name: current_in(one.seen(), step_ms) for name, one in activities.items()}
-    changed = {name for name, one in activities.items() if len(one.releases) > 1}
-    if changed:
-        with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
-            recent = reader.log.value(current_releases(reader.querier, including(sel, changed), reader.release_label))
-            for name in changed & recent.keys():
-                if recent[name].rollback or (step_ms > MS_PER_MINUTE and recent[name].value != found[name].value):
-                    found[name] = recent[name]
-    return found

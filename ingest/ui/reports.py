@@ -22,9 +22,9 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.reports.comparison_document import comparison_document
 from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period, UsageReader
 from ingest.reports.weekly import last_monday_ms
 from ingest.reports.wording import Style, format_time, visible
+from ingest.service_stats.usage import Period, UsageReader
 from ingest.time_units import MS_PER_WEEK
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
@@ -45,7 +45,7 @@ def report(request: HttpRequest) -> HttpResponse:
             raise RequestRejectedError(tenant)
         period: Period = query["period"]
         found = get_report(tenant, query["service"], period)
-        names = UsageReader(processes.get_querier(), tenant, (), "").names(period)
+        names = UsageReader(processes.get_querier(), (tenant,), (), "").names(period)
     except _FAILURES as error:
         return _failed(request, context, error)
     context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]

@@ -18,9 +18,9 @@ from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.report import Report, Reporter
-from ingest.reports.usage import Period
 from ingest.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
 from ingest.reports.wording import Style
+from ingest.service_stats.usage import Period
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers

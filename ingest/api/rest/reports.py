@@ -29,9 +29,9 @@ from ingest.reports import markdown
 from ingest.reports.comparison_document import comparison_document
 from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period
 from ingest.reports.weekly import message_of
 from ingest.reports.wording import Style, visible
+from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
 from ingest.wiring.reports import get_explanation, get_report, get_style
 

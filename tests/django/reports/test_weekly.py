@@ -16,8 +16,8 @@ from ingest.adapters.alerting.report_records import OrmLedger
 from ingest.models import BlockRecord
 from ingest.querier.types import UnavailableError
 from ingest.reports.report import Report
-from ingest.reports.usage import Period
 from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
+from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes
 from ingest.wiring.reports import send_weekly

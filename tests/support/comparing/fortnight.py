@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from ingest.profiles.labels.labels import row_labels
 from ingest.releases.function_comparer import FunctionComparer
 from ingest.reports.report import Report, Reporter
-from ingest.reports.usage import Period
+from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.site.fakes import MemoryQuerier, Row

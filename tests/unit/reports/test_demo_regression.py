@@ -10,8 +10,8 @@ from ingest.profiles.limits import Limits
 from ingest.releases.comparer import PerCallComparer
 from ingest.reports.report import Reporter
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period
 from ingest.reports.wording import Style, visible
+from ingest.service_stats.usage import Period
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 

@@ -10,8 +10,8 @@ from ingest.releases.analysis.comparison import ComparisonVerdict
 from ingest.reports.document import Document
 from ingest.reports.report import MAX_COMPARED, MAX_DRAWN, Report
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import Period, UsageReader
 from ingest.reports.wording import Style, visible
+from ingest.service_stats.usage import Period, UsageReader
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -52,9 +52,9 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
 
 def test_a_release_that_was_rolled_back_within_the_last_step_is_not_listed() -> None:
     querier = rolled_back(25).sources.querier()
-    reader, week = UsageReader(querier, TENANT, (), "version"), Period(NOW_MS - MS_PER_WEEK, MS_PER_HOUR, 168)
+    reader, week = UsageReader(querier, (TENANT,), (), "version"), Period(NOW_MS - MS_PER_WEEK, MS_PER_HOUR, 168)
     services = reader.read(week).services
-    assert reader.running(week, services) == {"shop": "1.4"}
+    assert reader.running(week, services)["shop"].value == "1.4"
 
 
 @pytest.mark.parametrize(
