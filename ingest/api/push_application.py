@@ -67,13 +67,13 @@ class PushApplication:
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
         path = environ.get("PATH_INFO", "")
-        found = self._views.get(path)
-        if found is None and path.startswith("//"):
+        route = self._views.get(path)
+        if route is None and path.startswith("//"):
             # Agents append their path to the configured URL, which may end in a slash.
-            found = self._views.get("/" + path.lstrip("/"))
-        if found is None:
+            route = self._views.get("/" + path.lstrip("/"))
+        if route is None:
             return self._application(environ, start_response)
-        view, request = found
+        view, request = route
         response = view(request(environ))
         content = response.content
         # Middleware normally sets this header. Without the header, the connection could not be reused.

@@ -54,7 +54,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     result = processes.get_distributor().push(origin.tenant, series, _new_push_id())
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
-        raw = [len(profile) for one in series for profile in one.profiles]
+        raw = [len(profile) for raw_series in series for profile in raw_series.profiles]
         observe_rejected(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
     if not result.ok:
         log_push(origin.tenant, result)
@@ -76,7 +76,9 @@ def store_samples(
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
         return result
-    result = result._replace(items=tuple(review(one) if one.outcome is Outcome.STORED else one for one in result.items))
+    result = result._replace(
+        items=tuple(review(item) if item.outcome is Outcome.STORED else item for item in result.items)
+    )
     observe_samples(origin.tenant, result)
     if not result.ok:
         log_push(origin.tenant, result)

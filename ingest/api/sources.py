@@ -20,7 +20,7 @@ def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None
     """
     if sources.complete:
         return
-    missing = {one.name for one in sources.missing}
+    missing = {source.name for source in sources.missing}
     if accepts_partial and not missing.issuperset(sources.asked):
         return
     raise UnavailableError(gap_sentence(sources))
@@ -28,7 +28,7 @@ def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None
 
 def gap_sentence(sources: SourceReport) -> str:
     """Return a message that lists the missing sources and their reasons."""
-    named = ", ".join(f"{one.name} ({one.reason[:_MAX_REASON_CHARS]})" for one in sources.missing[:_MAX_NAMED])
+    named = ", ".join(f"{source.name} ({source.reason[:_MAX_REASON_CHARS]})" for source in sources.missing[:_MAX_NAMED])
     more = f" and {len(sources.missing) - _MAX_NAMED} more" if len(sources.missing) > _MAX_NAMED else ""
     return f"Part of the result is missing: {named}{more}."
 
@@ -45,7 +45,7 @@ def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
     if sources.approximate:
         headers.append(("Phlare-Approximate", "true"))
     if sources.missing:
-        named = [f"{_token(one.name)}={_token(one.reason)}" for one in sources.missing[:_MAX_NAMED]]
+        named = [f"{_token(source.name)}={_token(source.reason)}" for source in sources.missing[:_MAX_NAMED]]
         if len(sources.missing) > _MAX_NAMED:
             named.append(f"and_{len(sources.missing) - _MAX_NAMED}_more=")
         headers.append(("Phlare-Sources-Missing", ", ".join(named)))
@@ -56,7 +56,7 @@ def source_document(sources: SourceReport) -> dict[str, Any]:
     """Return the ``sources`` object of a REST response."""
     return {
         "asked": list(sources.asked),
-        "missing": [{"name": one.name, "reason": one.reason} for one in sources.missing],
+        "missing": [{"name": source.name, "reason": source.reason} for source in sources.missing],
         "complete": sources.complete,
         "resolution_ms": sources.resolution_ms,
         "approximate": sources.approximate,

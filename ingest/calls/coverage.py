@@ -35,14 +35,14 @@ def covered_by_profile(handlers: Iterable[HandlerSteps], has_samples: Mask, step
     samples that cannot be explained by a call that was still running.
     """
     handlers = list(handlers)
-    has_calls = np.any([one.calls > 0 for one in handlers] or [np.zeros_like(has_samples)], axis=0)
+    has_calls = np.any([steps.calls > 0 for steps in handlers] or [np.zeros_like(has_samples)], axis=0)
     if not (has_calls.any() and has_samples.any()):
         return np.zeros_like(has_samples)
     is_active = has_samples | has_calls
     gaps = np.zeros_like(has_samples)
-    for one in handlers:
-        if (uncounted := one.has_samples & ~has_calls).any():
-            gaps |= uncounted & ~_in_flight(one, is_active, step_ns)
+    for handler in handlers:
+        if (uncounted := handler.has_samples & ~has_calls).any():
+            gaps |= uncounted & ~_in_flight(handler, is_active, step_ns)
     return ~_widened(gaps, is_active)
 
 

@@ -42,34 +42,34 @@ def denominator_of(counted: CountedCalls, sel: Selection) -> Denominator:
     assert kind is not None
     if counted.source is CallSource.NONE:
         return Denominator(None, sel, (counted.problem,))
-    handlers = {one.handler for one in counted.series if one.handler is not None}
-    label = min((one.label for one in handlers), key=lambda name: (name == LABEL_TASK, name), default="")
-    series = [one for one in counted.series if one.handler is not None and one.handler.label == label]
+    handlers = {line.handler for line in counted.series if line.handler is not None}
+    label = min((handler.label for handler in handlers), key=lambda name: (name == LABEL_TASK, name), default="")
+    series = [line for line in counted.series if line.handler is not None and line.handler.label == label]
     # The profiler that counts calls also counts queries and stalls. It sends no query or stall profile if the count is
     # 0.
     is_complete = counted.source is CallSource.PROFILE and kind.name in COUNT_NAMES
     first, end = (0, counted.steps) if is_complete else longest_run(~uncovered_steps(series, counted.steps))
     calls: dict[Handler, float] = defaultdict(float)
-    for one in series:
-        if one.handler is not None and (
-            count := float((one.totals.calls * (one.covered | is_complete))[first:end].sum())
+    for counted_line in series:
+        if counted_line.handler is not None and (
+            count := float((counted_line.totals.calls * (counted_line.covered | is_complete))[first:end].sum())
         ):
-            calls[one.handler] += count
+            calls[counted_line.handler] += count
     if not calls:
         notes = coverage_notes(counted, "Narrow the selector or the time range to exclude them.")
         return Denominator(None, sel, notes or ("No calls were counted in processes with this profile type.",))
-    found = list(_handler_matchers(label, calls, handlers))
-    matchers = [one for one in found if isinstance(one, Matcher)]
-    if len(matchers) < len(found):
+    parsed = list(_handler_matchers(label, calls, handlers))
+    matchers = [matcher for matcher in parsed if isinstance(matcher, Matcher)]
+    if len(matchers) < len(parsed):
         return Denominator(None, sel, ("The selection has too many routes or tasks. Select one.",))
     start_ms, end_ms = int(counted.edges_ms[first]), int(counted.edges_ms[end]) - 1
     left_out = []
     if end - first < counted.steps:
-        when = " to ".join(shown_ns(one * NS_PER_MS) for one in (start_ms, end_ms))
+        when = " to ".join(shown_ns(time_ms * NS_PER_MS) for time_ms in (start_ms, end_ms))
         left_out.append(
             f"Only {when} UTC is shown: the longest interval in which all selected processes counted calls."
         )
-    if not is_complete and any(one.totals.calls.any() and one.cost is None for one in series):
+    if not is_complete and any(line.totals.calls.any() and line.cost is None for line in series):
         left_out.append("Calls in processes that lack this profile type are excluded.")
     if len(calls) > 1 or len(series) < len(counted.series):
         noun = "tasks" if label == LABEL_TASK else "requests"
@@ -88,13 +88,15 @@ def _handler_matchers(
     if len(called) == 1:
         yield from next(iter(called)).exact_matchers
     elif label == LABEL_TASK:
-        yield _listing(label, "=~", (one.name for one in called))  # asyncio tasks have this label too
-    elif uncalled := {one.name for one in every if one.label == label} - {one.name for one in called}:
+        yield _listing(label, "=~", (handler.name for handler in called))  # asyncio tasks have this label too
+    elif uncalled := {handler.name for handler in every if handler.label == label} - {
+        handler.name for handler in called
+    }:
         yield _listing(label, "!~", ("", *uncalled))
     else:
         yield Matcher(label, "!=", "")
     # A task that runs inside a request has both labels, and counts as a task.
-    if label != LABEL_TASK and (tasks := [one.name for one in every if one.label == LABEL_TASK]):
+    if label != LABEL_TASK and (tasks := [handler.name for handler in every if handler.label == LABEL_TASK]):
         yield _listing(LABEL_TASK, "!~", tasks)
 
 

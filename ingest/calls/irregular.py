@@ -29,18 +29,20 @@ def irregular_processes(
     """
     log = QueryLog()
 
-    def cells(one: Selection) -> set[tuple[Labels, int]]:
-        if one.end_ms - one.start_ms >= LONG_RANGE_MS:
-            return {(labels, 0) for labels in log.value(querier.series(one, tuple(process_labels)))}
-        totals = log.value(querier.totals(one, step_ms, process_labels))
+    def cells(part: Selection) -> set[tuple[Labels, int]]:
+        if part.end_ms - part.start_ms >= LONG_RANGE_MS:
+            return {(labels, 0) for labels in log.value(querier.series(part, tuple(process_labels)))}
+        totals = log.value(querier.totals(part, step_ms, process_labels))
         return set(zip(map(totals.groups.__getitem__, totals.group.tolist()), totals.step.tolist(), strict=True))
 
     counted = cells(replace(sel, profile_type=CALLS))
     sampled: set[tuple[Labels, int]] = set()
     for name in handler_labels:
         sampled |= cells(replace(sel, matchers=(*sel.matchers, Matcher(name, "!=", ""))))
-    counting, sampling, with_gap = ({process for process, _ in one} for one in (counted, sampled, sampled - counted))
-    return log.result({one: one in with_gap or one not in sampling for one in counting | sampling})
+    counting, sampling, with_gap = (
+        {process for process, _ in pairs} for pairs in (counted, sampled, sampled - counted)
+    )
+    return log.result({process: process in with_gap or process not in sampling for process in counting | sampling})
 
 
 def selecting(chosen: Collection[Labels], others: Collection[Labels], names: Sequence[str]) -> Matcher | None:
@@ -48,8 +50,8 @@ def selecting(chosen: Collection[Labels], others: Collection[Labels], names: Seq
 
     Returns None if no label in ``names`` excludes any of ``others``, or if there are too many values to list.
     """
-    values = {name: {label_value(one, name) for one in chosen} for name in names}
-    excluded = {name: sum(label_value(one, name) not in values[name] for one in others) for name in names}
+    values = {name: {label_value(process, name) for process in chosen} for name in names}
+    excluded = {name: sum(label_value(process, name) not in values[name] for process in others) for name in names}
     best = max(names, key=excluded.__getitem__)
     matcher = make_matcher(best, "=~", "|".join(sorted(map(re.escape, values[best]))))
     return matcher if excluded[best] and isinstance(matcher, Matcher) else None

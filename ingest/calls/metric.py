@@ -61,8 +61,12 @@ class CallMetric:
             for name in profile_labels
             if name.isidentifier() and (own := name if name in present else _ALIASES.get(name, "")) in present
         }
-        own_matchers = [Matcher(names[one.name], one.op, one.value) for one in matchers if one.name in names]
-        has_series = any(all(one.matches(labels.get(one.name, "")) for one in own_matchers) for labels in label_sets)
+        own_matchers = [
+            Matcher(names[matcher.name], matcher.op, matcher.value) for matcher in matchers if matcher.name in names
+        ]
+        has_series = any(
+            all(matcher.matches(labels.get(matcher.name, "")) for matcher in own_matchers) for labels in label_sets
+        )
         return cls(source, (*counter, *own_matchers), names) if has_series and LABEL_SERVICE_NAME in names else None
 
     def counts(self, steps: Range) -> Iterator[tuple[dict[str, str], F64]]:

@@ -80,7 +80,7 @@ def aligned_totals(
     if second_ms == sel.start_ms + step_ms:
         return totals_by_type(querier, sel, kinds, step_ms, group_by)
     log, parts = QueryLog(), (replace(sel, end_ms=second_ms - 1), replace(sel, start_ms=second_ms))
-    pairs = zip(*(log.value(totals_by_type(querier, one, kinds, step_ms, group_by)) for one in parts), strict=True)
+    pairs = zip(*(log.value(totals_by_type(querier, part, kinds, step_ms, group_by)) for part in parts), strict=True)
     return log.result([Totals.together([first, replace(rest, step=rest.step + 1)]) for first, rest in pairs])
 
 

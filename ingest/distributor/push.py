@@ -199,8 +199,8 @@ class Distributor:
         sent_bytes = sum(map(len, profiles))
         job = _Job(tenant, series, CURRENT_BUDGET.get() or RequestBudget(sent_bytes, limits.ingestion_body_limit_bytes))
         claimed_bytes = label_bytes = 0
-        for one in series:
-            known = self._memory.series(tenant, one.labels, limits)
+        for raw_series in series:
+            known = self._memory.series(tenant, raw_series.labels, limits)
             job.known.append(known)
             label_bytes += known.label_bytes
         for raw in profiles:
@@ -374,7 +374,7 @@ class Distributor:
         kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, hash(tuple(item.placements))
         if known.registered == kinds and kinds[0]:
             return False
-        item.series = [series_of(one.sample_types, one.period_type, one.placement) for one in groups]
+        item.series = [series_of(group.sample_types, group.period_type, group.placement) for group in groups]
         if limiter.unknown(known.tenant, item.series, known.limits):
             return True
         known.registered = kinds
@@ -387,7 +387,9 @@ class Distributor:
         """
         assert self._series is not None
         items, job.new_items = job.new_items, []
-        rejections = self._series.admit(job.tenant, [one for item in items for one in item.series], job.known[0].limits)
+        rejections = self._series.admit(
+            job.tenant, [series_key for item in items for series_key in item.series], job.known[0].limits
+        )
         first = 0
         for item in items:
             count = len(item.series)
@@ -399,11 +401,11 @@ class Distributor:
 
     def _place(self, job: _Job, items: Sequence[_Item]) -> None:
         """Look up the replica sets of all groups at once, and encode the records."""
-        if placements := [one for item in items for one in item.placements]:
-            found = iter(self._placement.replica_sets(job.tenant, placements))
+        if placements := [placement for item in items for placement in item.placements]:
+            replica_sets = iter(self._placement.replica_sets(job.tenant, placements))
             for item in items:
                 if item.prepared is not None:
-                    _encode(job, item, item.prepared, list(islice(found, len(item.placements))))
+                    _encode(job, item, item.prepared, list(islice(replica_sets, len(item.placements))))
 
 
 def _inflate_all(job: _Job, is_batched: bool) -> Iterator[tuple[ItemResult, bytes | Rejection]]:
@@ -426,11 +428,11 @@ def _encode(
 ) -> None:
     """Encode one record for each distinct replica set of a profile's groups."""
     sets: list[ReplicaSet] = []
-    for found in targets:
-        if isinstance(found, NoReplicaSet):
-            item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, found.message)
+    for replica_set in targets:
+        if isinstance(replica_set, NoReplicaSet):
+            item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, replica_set.message)
             return
-        sets.append(found)
+        sets.append(replica_set)
     for target, groups in _by_set(prepared.groups, sets):
         write = Write(prepared.record(job.tenant, job.read_ns, groups), target, job.wait)
         job.writes.append(write)
@@ -560,8 +562,8 @@ def _unsent(series: Sequence[RawSeries]) -> tuple[ItemResult, ...]:
     return tuple(
         [
             ItemResult(index, number, Outcome.FAILED, Reason.DEADLINE, message, raw_bytes=len(raw))
-            for index, one in enumerate(series)
-            for number, raw in enumerate(one.profiles)
+            for index, raw_series in enumerate(series)
+            for number, raw in enumerate(raw_series.profiles)
         ]
     )
 

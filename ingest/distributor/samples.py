@@ -205,12 +205,12 @@ class SampleDistributor:
             rejected.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
             return [others], 0
         try:
-            found: AccumulatedDeltas = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
+            accumulated: AccumulatedDeltas = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
         except TooManySamplesError:
             rejected.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
             return [others], 0
-        rejected.add(_LATE_DELTA, found.late, _LATE_DELTA.message)
-        return [others, *found.totals], found.repeated
+        rejected.add(_LATE_DELTA, accumulated.late, _LATE_DELTA.message)
+        return [others, *accumulated.totals], accumulated.repeated
 
     def _valid(
         self, sent: NumberedSamples[V], known: TenantMetricCache, limits: Limits, rejected: _RejectedSamples
@@ -242,12 +242,13 @@ class SampleDistributor:
             self._minute, self._exemplar_counts = minute, Counter()
         capacity = MAX_EXEMPLARS_PER_MINUTE - self._exemplar_counts[tenant]
         chosen = [
-            (identity_of(exemplar_labels(request.labels_of(request.keys[one.series]), one.labels)), one)
-            for one in request.exemplars[: max(0, capacity)]
-            if is_good[one.series] and sum(len(text) for pair in one.labels for text in pair) <= _EXEMPLAR_CHARS
+            (identity_of(exemplar_labels(request.labels_of(request.keys[exemplar.series]), exemplar.labels)), exemplar)
+            for exemplar in request.exemplars[: max(0, capacity)]
+            if is_good[exemplar.series]
+            and sum(len(text) for pair in exemplar.labels for text in pair) <= _EXEMPLAR_CHARS
         ]
-        times_ms = np.array([one.time_ms for _, one in chosen], np.int64)
-        values = np.array([one.value for _, one in chosen], np.float64)
+        times_ms = np.array([exemplar.time_ms for _, exemplar in chosen], np.int64)
+        values = np.array([exemplar.value for _, exemplar in chosen], np.float64)
         known, samples = _own(tenant, [name for name, _ in chosen], times_ms, values, self._elections is not None)
         samples = samples.where(~self._is_outside(times_ms, limits))
         if self._elections is not None:
@@ -265,15 +266,15 @@ class SampleDistributor:
         now_ms = self._now_ns() // NS_PER_MS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
             self._described_ms, self._described = now_ms, set()
-        news = [one for one in metadata if (tenant, one) not in self._described]
+        news = [entry for entry in metadata if (tenant, entry) not in self._described]
         if not news:
             return
-        texts = [[(key, value[:_METADATA_CHARS]) for key, value in one._asdict().items() if value] for one in news]
-        series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *one]))) for one in texts]
+        texts = [[(key, value[:_METADATA_CHARS]) for key, value in entry._asdict().items() if value] for entry in news]
+        series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *pairs]))) for pairs in texts]
         known, described = _own(tenant, series, np.full(len(series), now_ms), np.ones(len(series)), False)
         admitted = self._admitted(tenant, described, known, limits, _RejectedSamples())
         if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
-            self._described.update((tenant, one) for one in news)
+            self._described.update((tenant, entry) for entry in news)
 
     def _admitted(
         self,
@@ -289,7 +290,7 @@ class SampleDistributor:
         rows = known.uncounted(samples.numbers, self._series.era())
         if not len(rows):
             return samples
-        groups = [series_of_metric(one) for one in known.identities(samples.numbers[rows])]
+        groups = [series_of_metric(identity) for identity in known.identities(samples.numbers[rows])]
         beyond = self._series.admit(tenant, groups, limits) if self._series.unknown(tenant, groups, limits) else {}
         is_within = np.ones(len(samples.numbers), np.bool_)
         for number, why in beyond.items():
@@ -305,9 +306,9 @@ class SampleDistributor:
 class _RejectedSamples:
     """Counts rejected samples by reason, and records the first error message for each reason."""
 
-    def __init__(self, found: Iterable[tuple[Rejection, int]] = ()) -> None:
+    def __init__(self, rejections: Iterable[tuple[Rejection, int]] = ()) -> None:
         self._found: dict[tuple[Reason, str], tuple[str, int]] = {}
-        for why, samples in found:
+        for why, samples in rejections:
             self.add(why, samples, why.message)
 
     def add(self, why: Rejection, samples: int, kind: str = "") -> None:

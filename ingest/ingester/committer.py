@@ -72,8 +72,10 @@ class Committer:
         codes, gone = iter(committed), bytes([AckCode.PAYLOAD_GONE])
         acks = []
         for message in messages:
-            found = {name: gone if payload is None else next(codes) for name, payload in message.payloads.items()}
-            acks.append((message.reply_to, Ack(message.batch_id, self._instance, found)))
+            payload_codes = {
+                name: gone if payload is None else next(codes) for name, payload in message.payloads.items()
+            }
+            acks.append((message.reply_to, Ack(message.batch_id, self._instance, payload_codes)))
         return acks
 
     def run(self, call: Callable[[], None]) -> None:

@@ -157,22 +157,22 @@ class IngesterStore:
         received = [receive(payload) for payload in payloads]
         rejection = self._rejection()
         if rejection is not None:
-            return [bytes([rejection]) * len(one.records) for one in received]
-        for one in received:
-            one.leave_out_late(self._oldest_sample_ms)
+            return [bytes([rejection]) * len(payload.records) for payload in received]
+        for payload in received:
+            payload.leave_out_late(self._oldest_sample_ms)
         tenants, now_ns = tenants_of(received), self._now_ns()
         for tenant in self._times.keys() & tenants:
             self._times[tenant] = rewound(self._times[tenant], now_ns)
         times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._window_ns_of)
-        met = {admission for one in received for admission in one.admissions}
+        met = {admission for payload in received for admission in payload.admissions}
         logged = {admission: self._log(admission, received) for admission in self._head_logs if admission in met}
         if logged:
             self._read_only.note(next(filter(None, logged.values()), ""))
         if not logged.get(Admission.IN_ORDER):
             self._times.update(times)
         codes = [
-            bytes([self._append(*one, logged) for one in zip(found.records, found.admissions, strict=True)])
-            for found in received
+            bytes([self._append(*pair, logged) for pair in zip(payload.records, payload.admissions, strict=True)])
+            for payload in received
         ]
         if Admission.SAMPLES in met:
             self.on_samples(earliest_samples(received))
@@ -232,8 +232,8 @@ class IngesterStore:
         next attempt.
         """
         sealed = [(head_log, head) for head_log in self._head_logs.values() for head in head_log.sealed_heads()]
-        for batch in batches(sealed, lambda one: one[1].memory_bytes):
-            each(lambda one: self._write_block(*one), batch)
+        for batch in batches(sealed, lambda item: item[1].memory_bytes):
+            each(lambda item: self._write_block(*item), batch)
         return len(sealed)
 
     def make_room(self) -> int:
@@ -308,7 +308,7 @@ class IngesterStore:
             wbl_segments=wbl.log_segments,
             local_blocks=len(self.blocks),
             damaged_blocks=self.blocks.damaged_blocks,
-            quarantine_bytes=self.blocks.damaged_bytes + sum(one.quarantine_bytes for one in (wal, wbl, metrics)),
+            quarantine_bytes=self.blocks.damaged_bytes + sum(log.quarantine_bytes for log in (wal, wbl, metrics)),
             read_only=bool(self._read_only.reason),
             read_only_reason=self._read_only.reason,
             read_only_since_ms=self._read_only.since_ms,
@@ -358,7 +358,7 @@ class IngesterStore:
 
         Returns an error message, or an empty string on success.
         """
-        payloads = [cut for one in received if (cut := one.cut_to(admission)) is not None]
+        payloads = [cut for payload in received if (cut := payload.cut_to(admission)) is not None]
         try:
             self._head_logs[admission].append(payloads, tenant_bytes(received, admission))
         except WalError as error:
@@ -393,7 +393,7 @@ class IngesterStore:
 
         If all open heads together exceed half of the total limit, the largest heads are sealed too.
         """
-        grown = [head for one in self._head_logs.values() for head in map(one.open_head, tenants) if head is not None]
+        grown = [head for log in self._head_logs.values() for head in map(log.open_head, tenants) if head is not None]
         due = self._sizes.too_large(grown, self._config.head_max_bytes, self._config.heads_max_bytes)
         if not due:
             return

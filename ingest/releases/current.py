@@ -53,8 +53,8 @@ def current_releases(querier: Querier, sel: Selection, label: str) -> QueryResul
     for line in result.value:
         if value := label_value(line.labels, label):
             seen[label_value(line.labels, LABEL_SERVICE_NAME)][value] = line.timestamps_ms
-    found = {service: current_in(times, MS_PER_MINUTE) for service, times in seen.items()}
-    return QueryResult(found, result.sources, result.profiles)
+    current = {service: current_in(times, MS_PER_MINUTE) for service, times in seen.items()}
+    return QueryResult(current, result.sources, result.profiles)
 
 
 def current_in(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentRelease:
@@ -66,14 +66,19 @@ def current_in(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentReleas
         return CurrentRelease(next(iter(seen), ""))
     gaps = [later - at for times in seen.values() for at, later in pairwise(times)]
     absent_ms = max(_ABSENT_MS, _ABSENT_INTERVALS * median_low(gaps or [step_ms]))
-    begun = {one.value: one for one in releases_in({("", value): seen[value] for value in seen}, absent_ms)}
+    begun = {release.value: release for release in releases_in({("", value): seen[value] for value in seen}, absent_ms)}
     latest = [begun.get(value) or Release("", value, times[0], "") for value, times in seen.items()]
-    stopped = {one.value for one in latest if status_in(seen, one).is_withdrawn}
-    current = max((one for one in latest if one.value not in stopped), key=lambda one: (one.first_seen_ms, one.value))
+    stopped = {release.value for release in latest if status_in(seen, release).is_withdrawn}
+    current = max(
+        (release for release in latest if release.value not in stopped),
+        key=lambda release: (release.first_seen_ms, release.value),
+    )
     if status_in(seen, current).is_rollback:
         return CurrentRelease(current.value, Rollback(current.before, current.first_seen_ms - step_ms))
     # A canary, or a rollout that was aborted before it had replaced every process.
     aborted = [
         Rollback(value, seen[value][-1]) for value in stopped & begun.keys() if seen[value][0] > current.first_seen_ms
     ]
-    return CurrentRelease(current.value, max(aborted, key=lambda one: (one.at_ms, one.withdrawn), default=None))
+    return CurrentRelease(
+        current.value, max(aborted, key=lambda rollback: (rollback.at_ms, rollback.withdrawn), default=None)
+    )

@@ -62,12 +62,12 @@ def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
     runs: dict[str, list[_Run]] = defaultdict(list)
     for (service, value), times in seen.items():
         runs[service] += _runs(value, sorted(times), quiet_ms)
-    found = [
+    releases = [
         Release(service, run.value, run.start_ms, before)
         for service, of_service in runs.items()
         for run, before in _begun(sorted(of_service), quiet_ms)
     ]
-    return tuple(sorted(found, key=attrgetter("first_seen_ms", "service_name", "value")))
+    return tuple(sorted(releases, key=attrgetter("first_seen_ms", "service_name", "value")))
 
 
 def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
@@ -89,14 +89,14 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
     initial_ms = min((run.start_ms for run in runs), default=0) + quiet_ms
     for at, run in enumerate(runs):
 
-        def filled_it(one: _Run, run: _Run = run) -> bool:
-            return one.value != run.value and one.end_ms > run.quiet_since_ms
+        def filled_it(other: _Run, run: _Run = run) -> bool:
+            return other.value != run.value and other.end_ms > run.quiet_since_ms
 
-        oldest = next((one for one in runs[:at] if filled_it(one)), None)
+        oldest = next((earlier for earlier in runs[:at] if filled_it(earlier)), None)
         if oldest is not None and oldest.start_ms <= run.start_ms - quiet_ms:
             newest = next(runs[number] for number in range(at - 1, -1, -1) if filled_it(runs[number]))
             if newest.start_ms < initial_ms:
-                initial = takewhile(lambda one: one.start_ms < initial_ms, runs[:at])
+                initial = takewhile(lambda span: span.start_ms < initial_ms, runs[:at])
                 newest = max(filter(filled_it, initial), key=attrgetter("end_ms", "start_ms"))
             yield run, newest.value
 
@@ -113,8 +113,8 @@ class Releases:
 
         Raises QueryRejectedError and UnavailableError.
         """
-        if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (found := self._from_sums(sel, label)) is not None:
-            return found
+        if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (summed := self._from_sums(sel, label)) is not None:
+            return summed
         step_ms = max(_MIN_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         result = self._collect_steps(sel, label, step_ms, seen)
@@ -127,12 +127,12 @@ class Releases:
         runs = sorted(
             (service, _Run(min(times), max(times), value, -1)) for (service, value), times in seen.items() if times
         )
-        found = tuple(
+        releases = tuple(
             Release(service, new.value, new.start_ms, old.value)
             for (other, old), (service, new) in pairwise(runs)
             if service == other and old.start_ms < new.start_ms and old.end_ms <= new.start_ms
         )
-        return QueryResult(found, result.sources, result.profiles)
+        return QueryResult(releases, result.sources, result.profiles)
 
     def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
         """Find releases in the roll-ups, and use raw profiles for periods without roll-ups.
@@ -157,7 +157,7 @@ class Releases:
         for span in sums.missing:
             with suppress(QueryRejectedError):  # the gap is outside the tenant's query limits
                 results.append(self._collect_steps(_within(sel, span), label, MS_PER_HOUR, seen))
-        sources, profiles = together([one.sources for one in results]), sum(one.profiles for one in results)
+        sources, profiles = together([result.sources for result in results]), sum(result.profiles for result in results)
         quiet_ms = max(MS_PER_HOUR, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
         return QueryResult(releases_in(seen, quiet_ms), sources, profiles)
 

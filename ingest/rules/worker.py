@@ -112,7 +112,7 @@ class Claims:
     def take(self, records: RuleGroupStore) -> StoredRuleGroup | None:
         """Claim the next due group. Return None if none is due or the process is shutting down."""
         with self._lock:  # otherwise two threads could claim one tenant's groups while other tenants wait
-            stored = None if self._is_ending else records.take([one.tenant for one in self._taken])
+            stored = None if self._is_ending else records.take([group.tenant for group in self._taken])
             if stored is not None:
                 self._taken.append(stored)
             return stored
@@ -165,8 +165,8 @@ class RuleWorker:
             if first is not None:
                 others = [self.lanes.submit(self._evaluate_all, None) for _ in range(LANES - 1)]
                 self._evaluate_all(first)
-                for one in others:
-                    one.result()
+                for other in others:
+                    other.result()
             until_ms = self.records.until_due_ms()
         except RetryLaterError as error:
             log.warning("rules_not_evaluated", problem=str(error))
@@ -222,7 +222,7 @@ class RuleWorker:
     def remove_if_notified(self, stored: StoredRuleGroup, states: States) -> None:
         """Remove a deleted group once its series have ended and all receivers know that its alerts are resolved."""
         has_ended = stored.is_deleted and not any(state.series for state in states.values())
-        if has_ended and is_known(states, [one.receiver.name for one in self._notifiers(stored, states)]):
+        if has_ended and is_known(states, [notifier.receiver.name for notifier in self._notifiers(stored, states)]):
             self.records.forget(stored)
 
 

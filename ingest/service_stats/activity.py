@@ -48,10 +48,10 @@ class ServiceActivity:
     @cached_property
     def totals(self) -> list[tuple[tuple[int, int], int]]:
         """The steps in time order, each with its sum over all releases."""
-        found: Counter[tuple[int, int]] = Counter()
+        totals: Counter[tuple[int, int]] = Counter()
         for steps in self.steps.values():
-            found.update(steps)
-        return sorted(found.items())
+            totals.update(steps)
+        return sorted(totals.items())
 
     @cached_property
     def total(self) -> int:
@@ -75,8 +75,8 @@ class ServiceActivity:
     @cached_property
     def releases(self) -> list[ReleasePeriod]:
         """The named releases, newest first."""
-        found = [ReleasePeriod(name, min(one)[0], max(one)[1]) for name, one in self.steps.items() if name]
-        return sorted(found, key=lambda one: (one.start_ms, one.end_ms, one.name), reverse=True)
+        periods = [ReleasePeriod(name, min(steps)[0], max(steps)[1]) for name, steps in self.steps.items() if name]
+        return sorted(periods, key=lambda period: (period.start_ms, period.end_ms, period.name), reverse=True)
 
     def seen(self) -> dict[str, list[int]]:
         """Return the end times of each named release's steps, in ascending order."""
@@ -84,8 +84,8 @@ class ServiceActivity:
 
     def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
         """Return the activity with one step replaced by the finer steps that it consists of."""
-        steps = {name: {at: total for at, total in one.items() if at != step} for name, one in self.steps.items()}
-        return ServiceActivity(self.steps | {name: steps.get(name, {}) | one for name, one in finer.steps.items()})
+        steps = {name: {at: total for at, total in own.items() if at != step} for name, own in self.steps.items()}
+        return ServiceActivity(self.steps | {name: steps.get(name, {}) | own for name, own in finer.steps.items()})
 
 
 def aligned(sel: Selection, is_moving: bool = False) -> Selection:
@@ -107,31 +107,35 @@ def step_of(sel: Selection) -> int:
 def read_activity(reader: PageReader, sel: Selection, services: Collection[str]) -> dict[str, ServiceActivity]:
     """Return the activity of those of ``services`` that have profiles of the selection's type."""
     step_ms = step_of(sel)
-    found = _read(reader, sel, services, step_ms)
+    activities = _read(reader, sel, services, step_ms)
     edges: dict[tuple[int, int], set[str]] = defaultdict(set)
-    for name, one in found.items():
-        steps = [step for step, _ in one.totals]
+    for name, activity in activities.items():
+        steps = [step for step, _ in activity.totals]
         if step_ms > _FINE_MS and steps[-1][1] - steps[0][0] < _EXACT_STEPS * step_ms:
             edges[steps[0]].add(name)
             edges[steps[-1]].add(name)
     for step, names in edges.items():
         within = replace(sel, start_ms=step[0], end_ms=min(sel.end_ms, step[1] - 1))
         for name, finer in _read(reader, within, names, _FINE_MS).items():
-            found[name] = found[name].refined(step, finer)
-    return found
+            activities[name] = activities[name].refined(step, finer)
+    return activities
 
 
 def read_short_periods(
     reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
 ) -> dict[str, tuple[int, int]]:
     """Return the exact period of each service that ran briefly, if its profiles have durations."""
-    short = {name: one.period for name, one in activities.items() if one.period[1] - one.period[0] < SHORT_PERIOD_MS}
+    short = {
+        name: activity.period
+        for name, activity in activities.items()
+        if activity.period[1] - activity.period[0] < SHORT_PERIOD_MS
+    }
     if not short or sel.is_gauge:
         return {}
     starts, ends = zip(*short.values(), strict=True)
     sel = replace(including(sel, short), start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
-    found = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
-    periods = {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in found.items()}
+    exact = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
+    periods = {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in exact.items()}
     return {name: periods[name] for name in short.keys() & periods.keys()}
 
 
@@ -147,10 +151,12 @@ def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[R
 
 def _read(reader: PageReader, sel: Selection, services: Collection[str], step_ms: int) -> dict[str, ServiceActivity]:
     totals = reader.log.value(reader.querier.totals(including(sel, services), step_ms, reader.by_release))
-    keys = [(label_value(one, LABEL_SERVICE_NAME), label_value(one, reader.release_label)) for one in totals.groups]
-    found: Mapping[str, ServiceActivity] = defaultdict(ServiceActivity)
+    keys = [
+        (label_value(labels, LABEL_SERVICE_NAME), label_value(labels, reader.release_label)) for labels in totals.groups
+    ]
+    activities: Mapping[str, ServiceActivity] = defaultdict(ServiceActivity)
     starts = (sel.start_ms + totals.step * step_ms).tolist()
     for group, start_ms, total in zip(totals.group.tolist(), starts, totals.total.tolist(), strict=True):
         service, release = keys[group]
-        found[service].steps[release][start_ms, start_ms + step_ms] = total
-    return {name: one for name, one in found.items() if name in services}
+        activities[service].steps[release][start_ms, start_ms + step_ms] = total
+    return {name: activity for name, activity in activities.items() if name in services}

@@ -39,12 +39,12 @@ def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -
     frequent = {name for name in uploads.keys() & services if max(map(len, uploads[name].values())) >= _FREQUENT}
     changed = {name for name in frequent if len(_concurrent(uploads[name])) < len(uploads[name])}
     by_process = tuple(sorted({label for name in changed for process in uploads[name] for label, _ in process}))
-    found = _at_end(reader, sel, {*services} - frequent, _BY_SERVICE)
-    found |= _at_end(reader, recent, frequent - changed, _BY_SERVICE)
+    memory = _at_end(reader, sel, {*services} - frequent, _BY_SERVICE)
+    memory |= _at_end(reader, recent, frequent - changed, _BY_SERVICE)
     for name, values in _at_end(reader, recent, changed, by_process).items():
         running = {process: seconds for process, seconds in uploads[name].items() if process in values}
-        found[name] = {process: values[process] for process in _concurrent(running)}
-    return {name: sum(values.values()) for name, values in found.items() if values}
+        memory[name] = {process: values[process] for process in _concurrent(running)}
+    return {name: sum(values.values()) for name, values in memory.items() if values}
 
 
 def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
@@ -52,24 +52,24 @@ def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
     names, of_samples = value(querier.label_names(sel)), value(querier.label_values(sel, LABEL_SAMPLE_LABELS))
     sent = value(querier.totals(sel, MS_PER_SECOND, process_label_names(names, of_samples)))
     starts = np.searchsorted(sent.group, np.arange(len(sent.groups) + 1)).tolist()
-    found: dict[str, _Uploads] = defaultdict(dict)
+    uploads: dict[str, _Uploads] = defaultdict(dict)
     for process, (first, end) in zip(sent.groups, pairwise(starts), strict=True):
         if end > first:
-            found[label_value(process, LABEL_SERVICE_NAME)][process] = sent.step[first:end].tolist()
-    return found
+            uploads[label_value(process, LABEL_SERVICE_NAME)][process] = sent.step[first:end].tolist()
+    return uploads
 
 
 def _at_end(
     reader: PageReader, sel: Selection, services: Collection[str], group_by: tuple[str, ...]
 ) -> dict[str, dict[Labels, float]]:
     """Return the gauge at the end of the range, by service and label group."""
-    found: dict[str, dict[Labels, float]] = defaultdict(dict)
+    gauges: dict[str, dict[Labels, float]] = defaultdict(dict)
     if services:
         instant = replace(including(sel, services), start_ms=sel.end_ms)
         for line in reader.log.value(reader.querier.select_series(instant, 1, group_by, None, False)):
             if (name := label_value(line.labels, LABEL_SERVICE_NAME)) in services:
-                found[name][line.labels] = line.values[-1]
-    return found
+                gauges[name][line.labels] = line.values[-1]
+    return gauges
 
 
 def _concurrent(uploads: _Uploads) -> list[Labels]:

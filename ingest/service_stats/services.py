@@ -43,19 +43,19 @@ class ServiceTypes:
     @property
     def main(self) -> list[ProfileType]:
         """The types that show when the service ran: those of CPU time, or else the closest substitute."""
-        times = sorted(one for one in self.every if one.is_cpu_time and one.name not in COUNT_NAMES)
+        times = sorted(kind for kind in self.every if kind.is_cpu_time and kind.name not in COUNT_NAMES)
         return times or [min(self.every, key=_substitute_order)]
 
     @property
     def heap(self) -> ProfileType | None:
         """The type that has the stacks of the memory in use."""
-        gauges = (one for one in self.every if one.is_gauge and one.sample_unit == "bytes")
-        return min((one for one in gauges if one.sample_type not in (_RESIDENT, _PEAK)), default=None)
+        gauges = (kind for kind in self.every if kind.is_gauge and kind.sample_unit == "bytes")
+        return min((kind for kind in gauges if kind.sample_type not in (_RESIDENT, _PEAK)), default=None)
 
     @property
     def memory(self) -> ProfileType | None:
         """The type of the resident memory, or else of the heap."""
-        return min((one for one in self.every if one.sample_type == _RESIDENT), default=self.heap)
+        return min((kind for kind in self.every if kind.sample_type == _RESIDENT), default=self.heap)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,11 +99,17 @@ class ServiceSummary:
     def deployments(self) -> list[tuple[int, str]]:
         """The time and name of each release that began or was rolled back to in the range, newest first."""
         first_ms = self.start_ms + self.activity.interval_ms
-        found = [(one.start_ms, one.name) for one in self.activity.releases if one.start_ms > first_ms]
+        deployments = [
+            (release.start_ms, release.name) for release in self.activity.releases if release.start_ms > first_ms
+        ]
         if (rollback := self.current.rollback) is not None:
-            found = [one for one in found if one[1] != self.current.value or one[0] < rollback.at_ms]
-            found.append((rollback.at_ms, self.current.value))
-        return sorted(found, reverse=True)
+            deployments = [
+                deployment
+                for deployment in deployments
+                if deployment[1] != self.current.value or deployment[0] < rollback.at_ms
+            ]
+            deployments.append((rollback.at_ms, self.current.value))
+        return sorted(deployments, reverse=True)
 
     @property
     def calls_per_second(self) -> float | None:
@@ -123,7 +129,7 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
     """Return the services that have profiles in a selection, sorted by name, without their calls."""
     types = _read_types(reader, sel)
     memory = cache(lambda: dict(_read_memory(reader, sel, types)))
-    found: dict[str, ServiceSummary] = {}
+    services: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
         typed = replace(sel, profile_type=kind)
         activities = read_activity(reader, typed, names)
@@ -131,14 +137,14 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
         current = read_current(reader.querier, typed, reader.release_label, seen, step_of(sel), reader.log.value)
         exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
-            if name in found and found[name].activity.total >= activity.total:
+            if name in services and services[name].activity.total >= activity.total:
                 continue  # two profilers cover the service
             start_ms, end_ms = activity.period
             is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
             is_idle = is_quiet and name in memory()
             end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
             first_ms, last_ms = exact.get(name, (start_ms, end_ms))
-            found[name] = ServiceSummary(
+            services[name] = ServiceSummary(
                 name,
                 types[name],
                 kind,
@@ -150,7 +156,7 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
                 has_stopped=is_quiet and not is_idle,
                 memory=memory().get(name) if with_memory else None,
             )
-    return [found[name] for name in sorted(found)]
+    return [services[name] for name in sorted(services)]
 
 
 def with_calls(
@@ -174,19 +180,19 @@ def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, Profil
 
 
 def _by_type(types: Mapping[str, Collection[ProfileType]]) -> dict[ProfileType, set[str]]:
-    found: dict[ProfileType, set[str]] = defaultdict(set)
+    names: dict[ProfileType, set[str]] = defaultdict(set)
     for name, kinds in types.items():
         for kind in kinds:
-            found[kind].add(name)
-    return found
+            names[kind].add(name)
+    return names
 
 
 def _read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
-    found: dict[str, set[ProfileType]] = defaultdict(set)
+    types: dict[str, set[ProfileType]] = defaultdict(set)
     for labels in reader.log.value(reader.querier.series(sel, (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE))):
         if isinstance(kind := parse_profile_type(label_value(labels, LABEL_PROFILE_TYPE)), ProfileType):
-            found[label_value(labels, LABEL_SERVICE_NAME)].add(kind)
-    return {name: ServiceTypes(frozenset(kinds)) for name, kinds in found.items()}
+            types[label_value(labels, LABEL_SERVICE_NAME)].add(kind)
+    return {name: ServiceTypes(frozenset(kinds)) for name, kinds in types.items()}
 
 
 def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:

@@ -46,7 +46,7 @@ class TimeGrid:
         length_ms = max(1, end_ms - start_ms)
         least_ms = max(2 * (interval_ms or _USUAL_INTERVAL_MS), length_ms / _MAX_STEPS)
         longer_ms = unit_ms * -(-length_ms // (_MAX_STEPS * unit_ms))
-        step_ms = next((one for one in _SHORT_STEPS_MS if one >= least_ms), longer_ms)
+        step_ms = next((short_ms for short_ms in _SHORT_STEPS_MS if short_ms >= least_ms), longer_ms)
         return cls(start_ms, step_ms, length_ms // step_ms)
 
     @property

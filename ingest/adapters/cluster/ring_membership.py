@@ -77,11 +77,11 @@ class RingPlacement:
         if placed is None or not placed.holds(snapshot, now_ms) or len(placed.sets) >= MAX_PLACED:
             placed = self._placed = _PlacementCache(snapshot, now_ms, snapshot.steady_until(now_ms))
         key = tenant, size, placements[0]
-        found = placed.sets.get(key)
-        if found is None:
-            (found,) = _replica_sets(snapshot, now_ms, tenant, size, placements)
-            placed.sets[key] = found
-        return [found]
+        replica_set = placed.sets.get(key)
+        if replica_set is None:
+            (replica_set,) = _replica_sets(snapshot, now_ms, tenant, size, placements)
+            placed.sets[key] = replica_set
+        return [replica_set]
 
     def divide(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
         """Return two values: the distinct replica sets of ``tokens``, and each token's index into that list of sets."""
@@ -89,8 +89,8 @@ class RingPlacement:
         if size is None:
             return [_SETTINGS_UNKNOWN], np.zeros(len(tokens), np.int64)
         shard = write_shard(self._ring.snapshot, tenant, size)
-        found, which = shard.divide(tokens.astype(np.uint32), WRITE, self._ring.now_ms())
-        return [_as_port(one) for one in found], which
+        ring_sets, which = shard.divide(tokens.astype(np.uint32), WRITE, self._ring.now_ms())
+        return [_as_port(ring_set) for ring_set in ring_sets], which
 
     def owner(self, tenant: str, placement: str) -> PlacedKey:
         """Return a series' ring token, and the ingesters that currently receive the pushes for that series."""
@@ -106,28 +106,28 @@ def _replica_sets(
     snapshot: Snapshot, now_ms: int, tenant: str, size: int, placements: Sequence[str]
 ) -> list[ReplicaSet | NoReplicaSet]:
     tokens = [token_for(tenant, placement) for placement in placements]
-    found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
+    ring_sets = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
     # Keys with the same replica set share one object, and the converted sets must be shared in the same way.
-    made = {id(one): one for one in found}
+    made = {id(ring_set): ring_set for ring_set in ring_sets}
     # Sets that differ only in order must share one object too. If they did not, the profile's symbols would be sent and
     # stored once for each order.
     distinct: dict[Hashable, ReplicaSet | NoReplicaSet] = {}
-    ports = {key: _as_port(one) for key, one in made.items()}
-    sets = {key: distinct.setdefault(_unordered(one), one) for key, one in ports.items()}
-    return [sets[id(one)] for one in found]
+    ports = {key: _as_port(ring_set) for key, ring_set in made.items()}
+    sets = {key: distinct.setdefault(_unordered(replica_set), replica_set) for key, replica_set in ports.items()}
+    return [sets[id(ring_set)] for ring_set in ring_sets]
 
 
-def _unordered(found: ReplicaSet | NoReplicaSet) -> Hashable:
+def _unordered(replica_set: ReplicaSet | NoReplicaSet) -> Hashable:
     """Return a key that identifies a replica set regardless of the order of its ingesters."""
-    if isinstance(found, ReplicaSet):
-        return frozenset(found.instances), found.max_errors, frozenset(found.absent)
-    return found
+    if isinstance(replica_set, ReplicaSet):
+        return frozenset(replica_set.instances), replica_set.max_errors, frozenset(replica_set.absent)
+    return replica_set
 
 
-def _as_port(found: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplicaSet:
-    if isinstance(found, RingReplicaSet):
-        return ReplicaSet(found.ids, found.max_errors, tuple([member.id for member in found.absent]))
-    return NoReplicaSet(found.message)
+def _as_port(ring_set: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplicaSet:
+    if isinstance(ring_set, RingReplicaSet):
+        return ReplicaSet(ring_set.ids, ring_set.max_errors, tuple([member.id for member in ring_set.absent]))
+    return NoReplicaSet(ring_set.message)
 
 
 class RingReaders:
@@ -149,19 +149,19 @@ class RingReaders:
         """
         snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
         shard = self._shard(snapshot, now_ms, tenant)
-        members = [one for one in shard.instances if one.state is not InstanceState.JOINING]
+        members = [instance for instance in shard.instances if instance.state is not InstanceState.JOINING]
         if not members:
             raise UnavailableError("The ring has no ingester to query.")
         rules = snapshot.rules
         missing: list[MissingSource] = []
         readable: list[str] = []
-        for one in members:
-            if one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms):
-                readable.append(one.id)
+        for member in members:
+            if member.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms):
+                readable.append(member.id)
             else:
-                age = (now_ms - one.heartbeat_ms) // 1000
-                missing.append(MissingSource(one.id, f"no heartbeat for {age} s"))
-        zones = {one.id: one.zone for one in members} if rules.zone_awareness_enabled else {}
+                age = (now_ms - member.heartbeat_ms) // 1000
+                missing.append(MissingSource(member.id, f"no heartbeat for {age} s"))
+        zones = {member.id: member.zone for member in members} if rules.zone_awareness_enabled else {}
         return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:

@@ -62,11 +62,11 @@ _decoder = msgspec.msgpack.Decoder(Slice)
 
 def adding(tenant: str, slices: Sequence[Slice], ttl_seconds: int) -> Command:
     """Return the Redis command that enqueues the slices of one query."""
-    encoded = [msgspec.msgpack.encode(one) for one in slices]
+    encoded = [msgspec.msgpack.encode(block_slice) for block_slice in slices]
     return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, ttl_seconds, *encoded
 
 
 def take_turn(line: PinnedConnection) -> Slice | None:
     """Dequeue the next slice in fair order, or return None if there is none. Raises redis.RedisError."""
-    [found] = line.ask(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
-    return None if found is None else _decoder.decode(found)
+    [reply] = line.ask(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
+    return None if reply is None else _decoder.decode(reply)

@@ -23,10 +23,10 @@ class TaskQueue(QueueReader):
 
     def take(self) -> None:
         """Run the next task."""
-        [found] = self._line.ask(("BRPOP", self._queue, POLL_SECONDS))
-        if found is None:
+        [popped] = self._line.ask(("BRPOP", self._queue, POLL_SECONDS))
+        if popped is None:
             return
-        task, arguments = parse_task_message(found[1]) or ("", [])
+        task, arguments = parse_task_message(popped[1]) or ("", [])
         try:
             self._tasks[task](*arguments)
         except Exception:  # a failing task must not stop the consumer

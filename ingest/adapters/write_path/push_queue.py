@@ -98,7 +98,9 @@ class PushQueue(QueueReader):
                 fetched = self._fetch(messages[:_FETCHED])
                 messages = messages[_FETCHED:]
                 group += fetched
-                size_bytes += sum([len(part) for one in fetched for part in one.payloads.values() if part is not None])
+                size_bytes += sum(
+                    [len(part) for message in fetched for part in message.payloads.values() if part is not None]
+                )
             self._pending_acks = self._write(group)
 
     def close(self) -> None:
@@ -113,15 +115,15 @@ class PushQueue(QueueReader):
         A failure to send an ack is ignored. The only effect is that the distributor waits until the push's deadline.
         """
         acks = ack_commands(self._pending_acks)
-        found = self._line.execute_each(*acks, *commands) if acks or commands else []
-        errors = [one for one in found[: len(acks)] if isinstance(one, redis.RedisError)]
+        replies = self._line.execute_each(*acks, *commands) if acks or commands else []
+        errors = [reply for reply in replies[: len(acks)] if isinstance(reply, redis.RedisError)]
         if errors:
             log.warning("acks_not_sent", acks=len(self._pending_acks), error=str(errors[0]))
         self._pending_acks = ()
-        for one in found[len(acks) :]:
-            if isinstance(one, redis.RedisError):
-                raise one
-        return found[len(acks) :]
+        for command_reply in replies[len(acks) :]:
+            if isinstance(command_reply, redis.RedisError):
+                raise command_reply
+        return replies[len(acks) :]
 
     def _fetch(self, messages: Sequence[PushMessage]) -> list[WriteMessage]:
         """Fetch the payloads of `messages`."""

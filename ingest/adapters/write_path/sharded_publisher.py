@@ -109,7 +109,9 @@ class RedisShard:
             if AckCode.UNREACHABLE in codes.values():
                 self._paused_until_seconds = time.monotonic() + PAUSE_SECONDS
             if codes:
-                self._settle(batch.batch_id, [one for one, code in codes.items() if code is not AckCode.BACKLOGGED])
+                self._settle(
+                    batch.batch_id, [payload_id for payload_id, code in codes.items() if code is not AckCode.BACKLOGGED]
+                )
                 self._batcher.excuse(batch, codes)
 
     def _settle(self, batch_id: str, instances: Collection[str]) -> None:
@@ -117,10 +119,10 @@ class RedisShard:
         them.
         """
         with self._changed:
-            found = self._unacked.get(batch_id)
-            if found is None:
+            unacked = self._unacked.get(batch_id)
+            if unacked is None:
                 return
-            awaited, names = found
+            awaited, names = unacked
             awaited.difference_update(instances)
             if awaited:
                 return

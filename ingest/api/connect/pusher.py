@@ -75,10 +75,10 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
         sent = push_pb2.PushedRequest.FromString(body).series
         if len(sent) > MAX_ITEMS:
             raise rejection_error(too_many_items("series", MAX_ITEMS))
-        for one in sent:
-            written = tuple(one.labels)
+        for sent_series in sent:
+            written = tuple(sent_series.labels)
             labels_of = _known_labels if sum(map(len, written)) <= _MAX_LABEL_BYTES else _read_labels
-            series.append(RawSeries(labels_of(written), tuple(map(_RAW_PROFILE, one.samples))))
+            series.append(RawSeries(labels_of(written), tuple(map(_RAW_PROFILE, sent_series.samples))))
     except DecodeError:
         decode(Codec.PROTO, body, push_pb2.PushRequest)  # raises an error with details
         raise

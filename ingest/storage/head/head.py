@@ -146,7 +146,7 @@ class Head:
         """Estimated memory use, accurate to 20 %."""
         identities = sys.getsizeof(self._identities) + len(self._identities) * _IDENTITY_BYTES
         parts = self._columns.memory_bytes + self._index.memory_bytes + identities + self._kinds_bytes
-        return parts + sum(one.memory_bytes for one in (self._symbols, self._label_sets) if one is not None)
+        return parts + sum(table.memory_bytes for table in (self._symbols, self._label_sets) if table is not None)
 
     @property
     def max_time_ns(self) -> int:
@@ -193,9 +193,9 @@ class Head:
         try:
             return np.fromiter(map(known.__getitem__, map(attrgetter("fingerprint"), label_sets)), np.uint32)
         except KeyError:
-            for one in label_sets:
-                if one.fingerprint not in known:
-                    known[one.fingerprint] = self._label_sets.add(one.labels, one.fingerprint)
+            for label_set in label_sets:
+                if label_set.fingerprint not in known:
+                    known[label_set.fingerprint] = self._label_sets.add(label_set.labels, label_set.fingerprint)
                     self._kinds_bytes += 140
             return self._ids_of(label_sets)
 

@@ -40,16 +40,19 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
         if not self.overlaps(min_time_ns, max_time_ns):
             return False
         values = dict(known)
-        return all(one.name not in values or one.matches(values[one.name]) for one in matchers_from_json(self.matchers))
+        return all(
+            matcher.name not in values or matcher.matches(values[matcher.name])
+            for matcher in matchers_from_json(self.matchers)
+        )
 
 
 class PartDeletions:
     """The deletions that may affect one part. False if there are none."""
 
     def __init__(self, deletions: Sequence[Deletion], part: Part) -> None:
-        overlapping = (one for one in deletions if one.overlaps(part.min_time_ns, part.max_time_ns))
-        matches = ((one, match_series(part, matchers_from_json(one.matchers))) for one in overlapping)
-        self._matches = [(one, match) for one, match in matches if len(match.possible)]
+        overlapping = (deletion for deletion in deletions if deletion.overlaps(part.min_time_ns, part.max_time_ns))
+        matches = ((deletion, match_series(part, matchers_from_json(deletion.matchers))) for deletion in overlapping)
+        self._matches = [(deletion, match) for deletion, match in matches if len(match.possible)]
 
     def __bool__(self) -> bool:
         return bool(self._matches)
@@ -66,12 +69,14 @@ class PartDeletions:
 
     def row_mask(self, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
         """Return a mask of the stored rows that are deleted as a whole."""
-        return _deleted([(one, match.certain) for one, match in self._matches], series, time_ns)
+        return _deleted([(deletion, match.certain) for deletion, match in self._matches], series, time_ns)
 
     def group_mask(self, table: Series, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
         """Return a mask of the deleted sample groups, whose labels are in ``table``."""
         return _deleted(
-            [(one, table.select(matchers_from_json(one.matchers))) for one, _ in self._matches], series, time_ns
+            [(deletion, table.select(matchers_from_json(deletion.matchers))) for deletion, _ in self._matches],
+            series,
+            time_ns,
         )
 
     def rows(self, rows: Rows) -> Rows:
@@ -85,8 +90,8 @@ class PartDeletions:
 
 def _deleted(matches: Sequence[tuple[Deletion, I64]], series: Integers, time_ns: I64) -> NDArray[np.bool_]:
     deleted = np.zeros(len(series), np.bool_)
-    for one, matching in matches:
-        deleted |= np.isin(series, matching) & (time_ns >= one.start_ns) & (time_ns < one.end_ns)
+    for deletion, matching in matches:
+        deleted |= np.isin(series, matching) & (time_ns >= deletion.start_ns) & (time_ns < deletion.end_ns)
     return deleted
 
 
@@ -105,10 +110,10 @@ class DeletedSeries:
 
 def deleted_series(deletions: Sequence[Deletion], labels: Sequence[Labels]) -> tuple[DeletedSeries, ...]:
     """Determine which of these series each deletion matches. Deletions that match no series are omitted."""
-    found = []
-    for one in deletions:
-        matchers = matchers_from_json(one.matchers)
+    deleted = []
+    for deletion in deletions:
+        matchers = matchers_from_json(deletion.matchers)
         is_about = np.array([select_labels(matchers, series) for series in labels], np.bool_)
         if is_about.any():
-            found.append(DeletedSeries(is_about, one.start_ns, one.end_ns))
-    return tuple(found)
+            deleted.append(DeletedSeries(is_about, deletion.start_ns, deletion.end_ns))
+    return tuple(deleted)
