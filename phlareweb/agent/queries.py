@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
+from typing import TypeAlias
+
+#: What ``count_query`` counts: an SQL query, with its statement if that is sent.
+Operation: TypeAlias = str | None
 
 #: The result of ``ProcessProfiler.call_site`` in the coroutine that awaits the current function, if that function runs
 #: in another thread.

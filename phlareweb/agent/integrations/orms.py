@@ -11,33 +11,31 @@ from functools import wraps
 from typing import Any
 
 from phlareweb.agent.calls import now_ns
-from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.integrations.drivers import in_orm_query
+from phlareweb.agent.integrations.drivers import in_query
+from phlareweb.agent.integrations.operations import report_uncounted
 from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import awaiting
-
-
-def _report(error: Exception) -> None:
-    if not isinstance(error, RecursionError):  # the report would raise it again
-        report_once(f"some SQL queries are not counted: {type(error).__name__}")
 
 
 def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, signals: Any) -> None:
     def count_query(execute: Callable[..., Any], sql: Any, parameters: Any, many: Any, context: Any) -> Any:
         statement = None if statements is None else statements.get(sql, context["connection"].vendor)
         if has_hooked_driver := "psycopg" in sys.modules:  # setting the variable costs as much as counting
-            in_orm_query.set(True)
+            in_query.set(True)
         start_ns = now_ns()
         try:
             return execute(sql, parameters, many, context)
+        except BaseException:
+            statement = None if statements is None else statements.get(sql, context["connection"].vendor, True)
+            raise
         finally:
             if has_hooked_driver:
-                in_orm_query.set(False)
+                in_query.set(False)
             try:
                 profiler.count_query(start_ns, statement)
             except Exception as error:
-                _report(error)
+                report_uncounted(error)
 
     def on_connection(connection: Any = None, **_keywords: Any) -> None:
         wrappers = getattr(connection, "execute_wrappers", None)
@@ -65,7 +63,7 @@ def _hook_asgiref(profiler: ProcessProfiler, _statements: StatementCache | None,
         try:
             awaiting.set(profiler.call_site())
         except Exception as error:
-            _report(error)
+            report_uncounted(error)
         try:
             return await original(function, *arguments, **keywords)
         finally:
@@ -79,7 +77,7 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
     started: dict[int, tuple[str | None, int]] = {}
 
     def before_query(connection: Any, _cursor: Any, statement: Any, parameters: Any, *_more: Any) -> tuple[Any, Any]:
-        in_orm_query.set(True)
+        in_query.set(True)
         started[id(connection)] = (
             None if statements is None else statements.get(statement, connection.dialect.name),
             now_ns(),
@@ -87,17 +85,19 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
         return statement, parameters
 
     def after_query(connection: Any, *_more: Any) -> None:
-        in_orm_query.set(False)
+        in_query.set(False)
         try:
             # An asynchronous query runs in a greenlet. The coroutines that await it are in the greenlet's parent.
             parent = sys.modules["greenlet"].getcurrent().parent if connection.dialect.is_async else None
             statement, start_ns = started.pop(id(connection), (None, now_ns()))
             profiler.count_query(start_ns, statement, None if parent is None else parent.gr_frame)
         except Exception as error:
-            _report(error)
+            report_uncounted(error)
 
     def on_error(context: Any) -> None:
-        if id(connection := getattr(context, "connection", None)) in started:
+        if (query := started.get(id(connection := context.connection))) is not None:
+            if statements is not None:
+                started[id(connection)] = statements.get(context.statement, connection.dialect.name, True), query[1]
             after_query(connection)
 
     engine, listen = sqlalchemy.engine.Engine, sqlalchemy.event.listen

@@ -1,6 +1,9 @@
 """Removes literals and comments from SQL statements.
 
 Where the end of a literal depends on a server setting or an unknown dialect, the rest of the statement is dropped.
+
+A program may paste a value into a statement without escaping it. A quote in that value turns the following values into
+what looks like SQL. So a statement that failed, or whose quotes are in doubt, is cut at its first value.
 """
 
 from __future__ import annotations
@@ -55,6 +58,20 @@ _TOKENS["mariadb"] = _TOKENS["mysql"]
 _TOKENS_OF_OTHER_DIALECTS = {"quoted": r'"\w+"(?!")', "literal": _VALUE, "unsafe": r"""['"`$#]|/[*/]|--"""}
 
 _BEFORE_NAME = r"(?i)(?:\.|\b(?:(?<!distinct )from|join|into|update|set|table|as) )\Z"
+#: How correct SQL goes on after a string. A quote inside a value is followed by the rest of that value instead.
+_AFTER_STRING = (
+    r"(?i)\s*+(?:\Z|[-+*/%,;:)\]=<>!|&~^]|(?<=\s)(?:and|or|not|is|in|as|at|on|to|for|from|where|group|order|having"
+    r"|limit|offset|fetch|union|except|intersect|when|then|else|end|i?like|between|escape|collate|asc|desc|returning"
+    r"|join|left|right|inner|cross|full|set|using|with|separator|year|month|day|hour|minute|second)(?=[\s(),;]|\Z))"
+)
+#: Where the first value begins, even if it has no quotes.
+_FIRST_VALUE = r"(?i)\?|[=<>!]+|\b(?:values|in|i?like|between|limit|offset)\b"
+#: What follows these words may be a password or a setting's value without quotes.
+_BEFORE_BARE_VALUE = (
+    r"(?i)(?:\A|;) ?(?:(?:set|pragma)\b ?+(?:(?:session|local|global|persist) )?+[\w.@\"`]*+"
+    r"|(?!\(|(?:select|insert|update|delete|with|merge|replace)\b)[^;]*?"
+    r"(?:\b(?:identified|set)|password|secret|token|credentials?|(?<!primary )(?<!foreign )key)\b)(?! ?\Z)"
+)
 #: Applied in this order to a statement that has no literals left.
 _SIMPLIFICATIONS = (
     (r"(?i)\b(savepoint) \S+", r"\1 ?"),  # generated names
@@ -69,28 +86,41 @@ _SIMPLIFICATIONS = (
 )
 
 
-def normalise_statement(text: str, dialect: str) -> str:
+def normalise_statement(text: str, dialect: str, has_failed: bool = False) -> str:
     """Return a statement with ``?`` for each literal, parameter and list of them. ``...`` marks omitted text."""
-    is_cut, text = len(text) > _MAX_TEXT_LENGTH, text[:_MAX_TEXT_LENGTH]
-    statement, position = "", 0
-    for token in _tokenizer(dialect).finditer(text):
-        statement += text[position : token.start()]
-        kind, position = token.lastgroup, token.end()
-        if kind == "unsafe":
-            is_cut, position = True, len(text)
-            break
-        if kind == "quoted" and (text.startswith(".", position) or re.search(_BEFORE_NAME, statement[-20:])):
-            kind = "name"
-        if kind in ("comment", "space"):
-            statement += "" if statement.endswith(" ") else " "
-        else:
-            statement += token[0] if kind == "name" else "?"
-    statement = (statement + text[position:]).strip()
+    statement, is_complete, is_in_doubt = _without_literals(text[:_MAX_TEXT_LENGTH], dialect)
+    is_cut = not is_complete or len(text) > _MAX_TEXT_LENGTH
+    ends = [re.search(_BEFORE_BARE_VALUE, statement)]
+    if has_failed or is_in_doubt:
+        ends.append(re.search(_FIRST_VALUE, statement))
+    if (end := min((match.end() for match in ends if match), default=len(statement))) < len(statement):
+        statement, is_cut = statement[:end].rstrip(), True
     for pattern, replacement in _SIMPLIFICATIONS:
         statement = re.sub(pattern, replacement, statement)
     if is_cut or len(statement) > MAX_STATEMENT_LENGTH:
         return f"{statement[: MAX_STATEMENT_LENGTH - 4]} ...".lstrip()
     return statement
+
+
+def _without_literals(text: str, dialect: str) -> tuple[str, bool, bool]:
+    """Return the statement, whether it was read to its end, and whether its quotes are in doubt."""
+    statement, position, is_in_doubt = "", 0, False
+    after_string = re.compile(_AFTER_STRING)
+    for token in _tokenizer(dialect).finditer(text):
+        statement += text[position : token.start()]
+        kind, position = token.lastgroup, token.end()
+        if kind == "unsafe":
+            return statement.strip(), False, True
+        if kind == "quoted" and (text.startswith(".", position) or re.search(_BEFORE_NAME, statement[-20:])):
+            kind = "name"
+        if kind in ("comment", "space"):
+            is_in_doubt |= kind == "comment" and token[0].count("'") % 2 == 1 and statement.rstrip().endswith("?")
+            statement += "" if statement.endswith(" ") else " "
+            continue
+        if kind == "literal" and token[0].endswith(("'", '"')):
+            is_in_doubt |= statement[-1:].isalnum() or not after_string.match(text, position)
+        statement += token[0] if kind == "name" else "?"
+    return (statement + text[position:]).strip(), True, is_in_doubt
 
 
 @cache
@@ -103,19 +133,19 @@ class StatementCache:
     """Normalises each text once, and bounds the number of distinct statements."""
 
     def __init__(self) -> None:
-        self._by_text: dict[tuple[str, str], str] = {}
+        self._by_text: dict[tuple[str, str, bool], str] = {}
         self._statements: dict[str, str] = {}
         self._characters = 0
 
-    def get(self, query: object, dialect: str) -> str | None:
+    def get(self, query: object, dialect: str, has_failed: bool = False) -> str | None:
         """Return the normalised statement, or None if the query is empty or its text cannot be read."""
         try:
-            key = (query if type(query) is str else _text_of(query), dialect)
+            key = (query if type(query) is str else _text_of(query), dialect, has_failed)
             return self._by_text.get(key) or self._add(key) or None
         except Exception:  # the driver reports an invalid query itself
             return None
 
-    def _add(self, key: tuple[str, str]) -> str:
+    def _add(self, key: tuple[str, str, bool]) -> str:
         statement = normalise_statement(*key)
         if len(self._statements) < MAX_STATEMENTS:
             self._statements.setdefault(statement, statement)

@@ -174,9 +174,17 @@ def test_templates_are_frames_and_statements_are_not_sent_by_default(receiver: P
     assert "SELECT" not in repr(receiver.samples)
 
 
+def test_a_failed_statement_is_cut_at_its_first_value(receiver: ProfileReceiver) -> None:
+    receiver.profile([sys.executable, "integrated.py", "unescaped_values"], "--sql")
+    wait_for_total(receiver, "queries", 2)
+
+    assert by_leaf(receiver, "queries") == {"SELECT ? ...": 2}
+
+
 @pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
 def test_a_query_counts_once_whether_an_orm_or_the_program_calls_the_driver(receiver: ProfileReceiver) -> None:
-    statements = {"SELECT ? AS direct": 4, "SELECT missing": 1, "SELECT ? AS asyncpg": 3, "SELECT ? AS orm": 4}
+    statements = {"SELECT ? AS direct": 4, "SELECT ? AS asyncpg": 3, "SELECT ? AS orm": 4}
+    statements["SELECT missing WHERE a = ..."] = 1
 
     with postgresql.running() as databases:
         receiver.profile([sys.executable, "integrated.py", "drivers", databases.direct], "--sql")

@@ -313,6 +313,20 @@ def templates(folder):
     jinja2.Environment(loader=jinja2.FileSystemLoader(folder)).get_template("list.jinja").render(values)
 
 
+def unescaped_values():
+    """Each statement is correct SQL, but fails. So its quotes alone raise no doubt."""
+    import sqlalchemy
+    from django.conf import settings
+    from django.db import DatabaseError, connection
+
+    text = "SELECT 1 AS {} WHERE 'a' = 'the Smiths' and private = 'b'"
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+    with suppress(DatabaseError):
+        connection.cursor().execute(text.format("django"))
+    with sqlalchemy.create_engine("sqlite://").connect() as other, suppress(sqlalchemy.exc.OperationalError):
+        other.exec_driver_sql(text.format("sqlalchemy"))
+
+
 def drivers(url):
     import asyncpg
     import psycopg
@@ -328,7 +342,7 @@ def drivers(url):
         with connection.cursor("named") as cursor:
             cursor.execute(sql.SQL("SELECT {} AS direct").format("private"))
         with suppress(psycopg.Error):
-            connection.execute("SELECT missing")
+            connection.execute("SELECT missing WHERE a = private")
 
     parts = sqlalchemy.make_url(url)
     database = {"NAME": parts.database, "USER": parts.username, "HOST": parts.host, "PORT": parts.port}

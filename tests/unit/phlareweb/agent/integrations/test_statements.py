@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from phlareweb.agent.integrations.statements import (
@@ -67,6 +67,67 @@ def test_no_literal_or_comment_survives(dialect: str, data: st.DataObject) -> No
         assert not set("Z7") & set(normalise_statement(statement, dialect) + normalise_statement(statement, "unknown"))
 
 
+#: Values as people type them, with any number of quotes.
+UNESCAPED = st.lists(
+    st.sampled_from(["Z", "Z", "7", " ", "'", "'", "''", *'"\\\n,.@-()=', " and ", "--"]), max_size=8
+).map("".join)
+HAND_BUILT = [
+    "SELECT a FROM t WHERE a = '{}' AND b = '{}' AND c LIKE '%{}%'",
+    "SELECT a FROM t\nWHERE a = '{}'\nOR b IN ('{}',\n'{}')",
+    "INSERT INTO t VALUES ('{}', '{}', '{}')",
+    'UPDATE t SET a = "{}", b = \'{}\' WHERE c = "{}"',
+    "SELECT '{}', '{}', '{}'",
+    "DELETE FROM t WHERE a = {} AND b = '{}' LIMIT {}",
+]
+
+
+@settings(max_examples=500)
+@given(st.sampled_from(HAND_BUILT), st.tuples(UNESCAPED, UNESCAPED, UNESCAPED))
+def test_no_value_survives_that_was_inserted_without_escaping(template: str, values: tuple[str, ...]) -> None:
+    text = template.format(*values)
+    with closing(sqlite3.connect(":memory:")) as connection:
+        connection.execute("CREATE TABLE t (a, b, c)")
+        try:
+            has_failed = not connection.execute(text)
+        except sqlite3.Error:
+            has_failed = True
+
+    assert not set("Z7") & set(normalise_statement(text, "sqlite", has_failed))
+    for dialect in (*LITERALS, "unknown"):
+        assert not set("Z7") & set(normalise_statement(text, dialect, has_failed=True))
+
+
+@pytest.mark.parametrize("dialect", LITERALS)
+@given(st.lists(st.text("Z' .@", max_size=8), min_size=3, max_size=3))
+def test_quotes_in_doubt_cut_a_statement_even_if_its_error_comes_later(dialect: str, values: list[str]) -> None:
+    text = "SELECT a FROM t WHERE a = 'Z{}' AND b = 'Z{}' AND c = 'Z{}'".format(*values)
+
+    assert "Z" not in normalise_statement(text, dialect)
+
+
+@pytest.mark.parametrize(
+    ("text", "statement"),
+    [
+        ("CREATE USER app IDENTIFIED BY Z", "CREATE USER app IDENTIFIED ..."),
+        ("ALTER USER app IDENTIFIED WITH plugin AS Z REPLACE Z", "ALTER USER app IDENTIFIED ..."),
+        ('ALTER ROLE app WITH PASSWORD "Z"', "ALTER ROLE app WITH PASSWORD ..."),
+        ("ALTER ROLE app SET app.salt TO Z", "ALTER ROLE app SET ..."),
+        ("CHANGE MASTER TO MASTER_PASSWORD = Z", "CHANGE MASTER TO MASTER_PASSWORD ..."),
+        ("/* open */ pragma main.rekey(Z)", "pragma main.rekey ..."),
+        ("PRAGMA key=Z", "PRAGMA key ..."),
+        ("ATTACH 'a.db' AS a KEY Z", "ATTACH ? AS a KEY ..."),
+        ("SELECT 1; SET LOCAL app.user TO Z", "SELECT ?; SET LOCAL app.user ..."),
+        ("SET ROLE Z", "SET ROLE ..."),
+        ("SET @a := Z", "SET @a ..."),
+        ("PRAGMA foreign_keys", "PRAGMA foreign_keys"),
+        ("UPDATE t SET password = ? WHERE key = ?", "UPDATE t SET password = ? WHERE key = ?"),
+        ("CREATE TABLE t (a int PRIMARY KEY, b int)", "CREATE TABLE t (a int PRIMARY KEY, b int)"),
+    ],
+)
+def test_passwords_and_settings_without_quotes_are_removed(text: str, statement: str) -> None:
+    assert {normalise_statement(text, dialect) for dialect in LITERALS} == {statement}
+
+
 @given(SECRETS)
 def test_a_string_that_sqlite_quoted_is_one_literal(secret: str) -> None:
     with closing(sqlite3.connect(":memory:")) as connection:
@@ -83,11 +144,12 @@ def test_a_string_that_sqlite_quoted_is_one_literal(secret: str) -> None:
         ("postgresql", "INSERT INTO t (a, b) VALUES (1, NULL), (true, 'x')", "INSERT INTO t (a, b) VALUES (?)"),
         ("postgresql", 'RELEASE SAVEPOINT "s1403_x12"', "RELEASE SAVEPOINT ?"),
         ("postgresql", "CASE WHEN (id = 1) THEN 2 WHEN (id = 3) THEN 4 END", "CASE WHEN (id = ?) THEN ? END"),
-        ("mysql", "SELECT `a` FROM t WHERE b = \"x\" AND c = 'it\\'s'", "SELECT `a` FROM t WHERE b = ? AND c = ..."),
+        ("mysql", "SELECT `a` FROM t WHERE b = \"x\" AND c = 'it\\'s'", "SELECT `a` FROM t WHERE b = ..."),
         ("sqlite", 'SELECT "t"."a" FROM "t" WHERE b = "x" OR c = :c', 'SELECT "t"."a" FROM "t" WHERE b = ? OR c = ?'),
         ("sqlite", "a LIKE %s ESCAPE '\\' LIMIT 21", "a LIKE ? ESCAPE ? LIMIT ?"),
         ("sqlite", f"SELECT id{', t.column' * 20} FROM t WHERE id = ?", "SELECT id, ... FROM t WHERE id = ?"),
-        ("oracle", "SELECT 1, q'[it's]' FROM dual", "SELECT ?, q ..."),
+        ("postgresql", "a = 'x'::text AND b LIKE 'y'\nORDER BY c", "a = ?::text AND b LIKE ? ORDER BY c"),
+        ("oracle", "SELECT 1, q'[it's]' FROM dual", "SELECT ? ..."),
     ],
 )
 def test_the_structure_of_a_statement_remains(dialect: str, text: str, statement: str) -> None:
