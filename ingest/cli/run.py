@@ -197,7 +197,16 @@ def _start_profiling(settings: dict[str, str], service: str, output: str, is_wra
         os.environ.pop("PHLARE_AGENT_TOKEN_FILE", None)
     os.environ.update(settings)
     os.environ[protocol.UPLOADER_VARIABLE] = f"{address} {secret}"
-    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*injected.__path__, os.environ.get("PYTHONPATH")]))
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*injected.__path__, _inherited_python_path()]))
+
+
+def _inherited_python_path() -> str:
+    """Return PYTHONPATH as this process got it. A tracer that is injected there removes itself when it starts."""
+    with suppress(OSError), open("/proc/self/environ", "rb") as file:
+        for variable in os.fsdecode(file.read()).split("\0"):
+            if variable.startswith("PYTHONPATH="):
+                return variable.partition("=")[2]
+    return os.environ.get("PYTHONPATH", "")
 
 
 def _variable(name: str) -> str:

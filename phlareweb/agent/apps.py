@@ -15,6 +15,8 @@ from phlareweb.agent.config import Start
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.config.variables import ProblemId
 
+_NOTICES = (ProblemId.UNKNOWN_VARIABLE, ProblemId.DOUBTFUL_VALUE)
+
 
 class PhlareAgentConfig(AppConfig):
     """Does nothing unless PHLARE_AGENT_URL is set, so it may stay installed everywhere."""
@@ -31,16 +33,16 @@ class PhlareAgentConfig(AppConfig):
 
         # The server's own settings report the problems of all its variables.
         problems = [] if hasattr(settings, "PHLARE_ENVIRONMENT") else problems
-        unknown = [one for one in problems if one.id is ProblemId.UNKNOWN_VARIABLE]
+        notices = [problem for problem in problems if problem.id in _NOTICES]
 
         @register
         def agent_is_configured(**_kwargs: Any) -> list[CheckMessage]:
-            shown = [one for one in problems if one not in unknown]
-            return [Error(one.message, hint=one.hint or None, id=str(one.id)) for one in shown]
+            errors = [problem for problem in problems if problem not in notices]
+            return [Error(error.message, hint=error.hint or None, id=str(error.id)) for error in errors]
 
         if not config.url:
             return
-        for problem in unknown:
+        for problem in notices:
             report_once(f"{problem.message} {problem.hint}")
         process.install(config)
         if config.start is Start.AT_ONCE:

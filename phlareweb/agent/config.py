@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -126,6 +127,16 @@ def _custom_labels(env: Variables) -> dict[str, str]:
     except ValueError as error:
         env.problems.append(Problem(ProblemId.NOT_A_CHOICE, name, f"{name}: {error}", "Example: region=eu,team=shop"))
         return {}
+
+
+def doubtful_labels(config: AgentConfig) -> list[Problem]:
+    """Return a notice for each label whose value looks like further labels. Such a value is valid, so it is used."""
+    name, hint = "PHLARE_AGENT_LABELS", "Separate labels with commas: a=b,c=d"
+    return [
+        Problem(ProblemId.DOUBTFUL_VALUE, name, f"{name}: the label {label} has the value {value!r}.", hint)
+        for label, value in config.labels
+        if re.search(r"[\s;][A-Za-z_][\w.]*=", value)
+    ]
 
 
 def _packages(env: Variables) -> tuple[str, ...]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from _thread import get_ident
 from collections.abc import Callable, Sequence
+from functools import partial
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
@@ -18,7 +20,7 @@ class ImportHooks:
     """A ``sys.meta_path`` finder that delegates the search to the other finders."""
 
     def __init__(self) -> None:
-        self._hooks: dict[str, Hook] = {}
+        self._hooks: dict[str, list[Hook]] = {}
         self._searching: set[tuple[int, str]] = set()
 
     def register(self, name: str, hook: Hook) -> None:
@@ -29,9 +31,14 @@ class ImportHooks:
         if (module := sys.modules.get(name)) is not None:
             _call(hook, module)
             return
-        self._hooks[name] = hook
+        self._hooks.setdefault(name, []).append(hook)
         if self not in sys.meta_path:
             sys.meta_path.insert(0, self)
+
+    def expect(self, name: str) -> None:
+        """Report if the program imports a library that lacks the submodule ``name``, whose hook would never run."""
+        if "." in name:
+            self.register(name.partition(".")[0], partial(_check_submodule, name))
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -51,10 +58,10 @@ class ImportHooks:
 
 
 class _NotifyingLoader:
-    """Wraps a module's real loader, and calls the hook after the module has been executed."""
+    """Wraps a module's real loader, and calls the hooks after the module has been executed."""
 
-    def __init__(self, loader: Any, hook: Hook) -> None:
-        self._loader, self._hook = loader, hook
+    def __init__(self, loader: Any, hooks: list[Hook]) -> None:
+        self._loader, self._hooks = loader, hooks
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_loader"), name)
@@ -64,11 +71,25 @@ class _NotifyingLoader:
         if spec is not None and spec.loader is self:
             module.__loader__ = spec.loader = self._loader
         self._loader.exec_module(module)
-        _call(self._hook, module)
+        for hook in self._hooks:
+            _call(hook, module)
 
 
 def _call(hook: Hook, module: ModuleType) -> None:
     try:
         hook(module)
     except Exception as error:
-        report_once(f"this version of {module.__name__} is not fully supported: {type(error).__name__}: {error}")
+        report_unsupported(module.__name__, f"{type(error).__name__}: {error}")
+
+
+def report_unsupported(module: str, reason: str) -> None:
+    """Report that a library was found, but that a part of it cannot be hooked."""
+    report_once(f"this version of {module} is not fully supported: {reason}")
+
+
+def _check_submodule(name: str, package: ModuleType) -> None:
+    """Look at the files, because a search for the module would import its parents."""
+    folders = [folder for folder in vars(package).get("__path__", ()) if os.path.isfile(f"{folder}/__init__.py")]
+    paths = [os.path.join(folder, *name.split(".")[1:]) for folder in folders]
+    if paths and not any(os.path.exists(path + suffix) for path in paths for suffix in (".py", "")):
+        report_unsupported(package.__name__, f"the module {name} is missing")

@@ -20,6 +20,8 @@ MAX_CALL_LABEL_SETS = 4000
 MAX_TASK_NAMES = 1000
 #: Replaces the names of tasks and threads beyond the limit.
 OTHER_NAME = "[other]"
+#: Marks a call that lasts as long as its client stays, so that its duration is not a latency.
+STREAM = ("call_kind", "stream")
 
 _ID = re.compile(
     r"""(?<![0-9a-z]) (?: [0-9a-f]{8} (?:[-_][0-9a-f]{4}){3} [-_][0-9a-f]{12}  # a UUID
@@ -40,6 +42,19 @@ def without_numbers(name: str) -> str:
 def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
     """Return the labels in ``pairs``, plus each label in ``defaults`` that ``pairs`` does not set."""
     return tuple(dict(defaults + pairs).items()) if pairs else defaults
+
+
+class BoundedNames(dict[str, str]):
+    """Maps each of the first ``limit`` names to itself, and any further name to ``other``."""
+
+    def __init__(self, limit: int, what: str, other: str = OTHER_NAME) -> None:
+        self._limit, self._what, self._other = limit, what, other
+
+    def __missing__(self, name: str) -> str:
+        if len(self) < self._limit:
+            return self.setdefault(name, name)
+        report_once(f"the limit of {self._limit} {self._what} is reached: new ones are shown as {self._other}")
+        return self._other
 
 
 class _LabelSets:

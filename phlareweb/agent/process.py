@@ -8,7 +8,7 @@ from dataclasses import replace
 from importlib import import_module
 
 from phlareweb.agent import otel, spans
-from phlareweb.agent.config import AgentConfig, Naming, agent_config, naming
+from phlareweb.agent.config import AgentConfig, Naming, agent_config, doubtful_labels, naming
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import application_package, program_name, project_folder
 from phlareweb.agent.delivery.protocol import PROJECT_VARIABLE
@@ -41,7 +41,7 @@ def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list
         folder = folder or os.environ.get(PROJECT_VARIABLE) or project_folder(sys.orig_argv, os.getcwd())
         if release := detect_release(os.environ, folder):
             config = replace(config, detected_labels=(("release", release), ("version", release)))
-    return config, [*env.problems, *env.unknown_variables()]
+    return config, [*env.problems, *env.unknown_variables(), *doubtful_labels(config)]
 
 
 def install(config: AgentConfig) -> None:

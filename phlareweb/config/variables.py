@@ -51,6 +51,7 @@ class ProblemId(StrEnum):
     NOT_A_TOKEN = "phlare.E011"
     UNKNOWN_VARIABLE = "phlare.W001"
     OPEN_TO_OTHERS = "phlare.W002"
+    DOUBTFUL_VALUE = "phlare.W003"
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from typing import Any
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.requests import (
     RunningRequest,
+    is_event_stream,
     note_errors_of_responses,
     note_handled_error,
     running_request,
@@ -69,6 +70,9 @@ def _finish(running: RunningRequest, response: Any) -> None:
     if (status := getattr(response, "status_code", 500)) >= 500:
         running.fail_with_status(status)
     is_stream = getattr(response, "streaming", False) and getattr(response, "file_to_stream", None) is None
+    running.has_status = True
+    if is_stream and is_event_stream(list(response.items())):
+        running.mark_as_stream()
     if is_stream and not getattr(response, "is_async", False):
         response.streaming_content = StreamedBody(running, response.streaming_content)
     else:

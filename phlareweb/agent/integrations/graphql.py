@@ -5,9 +5,8 @@ from __future__ import annotations
 from functools import wraps
 from typing import Any
 
-from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.integrations.requests import running_request
-from phlareweb.agent.labels import OTHER_NAME
+from phlareweb.agent.labels import OTHER_NAME, BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
 
 #: Clients choose the names, which must not use up the label sets of other routes.
@@ -23,22 +22,13 @@ def _name_of(operation: Any) -> str:
 
 
 def _hook_execution(_profiler: ProcessProfiler, module: Any) -> None:
-    # Version 3.3 renamed the class. Version 2 exports neither name.
-    if (executor := vars(module).get("Executor") or vars(module).get("ExecutionContext")) is None:
-        return
-    original, names = executor.execute_operation, set[str]()
-
-    def bounded(name: str) -> str:
-        if name in names or len(names) < MAX_OPERATIONS:
-            names.add(name)
-            return name
-        report_once(f"the limit of {MAX_OPERATIONS} GraphQL operations is reached: new ones are shown as {OTHER_NAME}")
-        return OTHER_NAME
+    executor = vars(module).get("Executor") or module.ExecutionContext  # version 3.3 renamed the class
+    original, names = executor.execute_operation, BoundedNames(MAX_OPERATIONS, "GraphQL operations")
 
     @wraps(original)
     def execute_operation(context: Any, *arguments: Any, **keywords: Any) -> Any:
         if (running := running_request()) and (operation := getattr(context, "operation", None)):
-            name = bounded(_name_of(operation))
+            name = names[_name_of(operation)]
             running.set_variant(name if running.variant in ("", name) else _BATCH)
         return original(context, *arguments, **keywords)
 

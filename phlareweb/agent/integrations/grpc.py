@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any
 
 from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.scopes import scoped
 
@@ -21,6 +24,11 @@ _SERVER_ERRORS = {
     15: "DATA_LOSS",
 }
 _HANDLER_KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
+_MISSED_DEADLINE = "gRPC DEADLINE_EXCEEDED"
+_MAX_TRANSIT_SECONDS = 0.25
+
+#: The partial hides the clock from freezegun.
+_unix_seconds = partial(time.time)
 
 
 def _record_outcome(call: Call, code: Any, error: BaseException | None) -> None:
@@ -32,43 +40,74 @@ def _record_outcome(call: Call, code: Any, error: BaseException | None) -> None:
         call.fail(error)
 
 
+def has_missed_deadline(remaining_seconds: float, elapsed_seconds: float, is_cancelled: bool) -> bool:
+    """The server's deadline is later than the client's by the transit time, so a client gives up shortly before it."""
+    return remaining_seconds <= (min(_MAX_TRANSIT_SECONDS, elapsed_seconds / 4) if is_cancelled else 0)
+
+
+def _labels(method: str, handler: Any) -> LabelPairs:
+    is_stream = getattr(handler, "request_streaming", False) and getattr(handler, "response_streaming", False)
+    return (("route", method), STREAM) if is_stream else (("route", method),)
+
+
 def _hook_threaded_server(profiler: ProcessProfiler, module: Any) -> None:
+    find, original_abort, cancelled = module._find_method_handler, module._abort, module._CANCELLED
+
+    # Generated code registers its methods. Their events have no name.
+    @wraps(find)
+    def find_method_handler(event: Any, state: Any, method: Any, *arguments: Any) -> Any:
+        handler = find(event, state, method, *arguments)
+        state.phlare_labels = _labels(method.name() or event.call_details.method.decode(errors="replace"), handler)
+        return handler
+
+    # The server calls this while it handles a handler's exception, and for a message that it cannot convert.
+    @wraps(original_abort)
+    def abort(state: Any, core_call: Any, code: Any, *arguments: Any) -> Any:
+        state.phlare_abort_code = code
+        if call := running_call():
+            _record_outcome(call, state.code, sys.exception())
+        return original_abort(state, core_call, code, *arguments)
+
     def measuring(original: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(original)
         def respond(event: Any, state: Any, *arguments: Any) -> Any:
-            call = profiler.begin_call((("route", event.call_details.method.decode(errors="replace")),))
+            details, start = event.call_details, _unix_seconds()
+            labels = getattr(state, "phlare_labels", None) or (("route", details.method.decode(errors="replace")),)
+            call = profiler.begin_call(labels)
             try:
                 return original(event, state, *arguments)
             finally:
-                _record_outcome(call, state.code, None)
+                _record_outcome(call, state.code or getattr(state, "phlare_abort_code", None), None)
+                end = _unix_seconds()
+                if has_missed_deadline(details.deadline - end, end - start, state.client is cancelled):
+                    call.fail(_MISSED_DEADLINE)
                 call.end()
 
         return respond
 
-    # The server calls this while it handles a handler's exception.
-    @wraps(original_abort := module._abort)
-    def abort(state: Any, *arguments: Any) -> Any:
-        if call := running_call():
-            _record_outcome(call, state.code, sys.exception())
-        return original_abort(state, *arguments)
-
     module._unary_response_in_pool = measuring(module._unary_response_in_pool)
     module._stream_response_in_pool = measuring(module._stream_response_in_pool)
     module._abort = abort
+    if hasattr(module, "_RegisteredMethod"):  # earlier versions have other parameters, and name every event
+        module._find_method_handler = find_method_handler
 
 
 class _HandlerScope:
     """One run of a handler in the asyncio server."""
 
-    def __init__(self, profiler: ProcessProfiler, method: str, _request: Any, context: Any) -> None:
-        self._profiler, self._method, self._context = profiler, method, context
+    def __init__(self, profiler: ProcessProfiler, labels: LabelPairs, _request: Any, context: Any) -> None:
+        self._profiler, self._labels, self._context = profiler, labels, context
 
     def __enter__(self) -> None:
-        self._call = self._profiler.begin_call((("route", self._method),))
+        self._call, self._start = self._profiler.begin_call(self._labels), _unix_seconds()
 
     def __exit__(self, *error: Any) -> None:
         # The context of a synchronous handler does not reveal its status.
         _record_outcome(self._call, self._context.code() if hasattr(self._context, "code") else None, error[1])
+        is_cancelled = error[1] is not None and not isinstance(error[1], Exception)
+        remaining = self._context.time_remaining()
+        if remaining is not None and has_missed_deadline(remaining, _unix_seconds() - self._start, is_cancelled):
+            self._call.fail(_MISSED_DEADLINE)
         self._call.end()
 
     def _suspend(self) -> None:
@@ -86,9 +125,11 @@ def _hook_asyncio_server(profiler: ProcessProfiler, module: Any) -> None:
             handler = await continuation(details)
             if not hasattr(handler, "_replace"):  # an unknown method, or a handler that gRPC did not create
                 return handler
-            new_scope = partial(_HandlerScope, profiler, str(details.method))
+            new_scope = partial(_HandlerScope, profiler, _labels(str(details.method), handler))
             functions = {kind: getattr(handler, kind) for kind in _HANDLER_KINDS}
-            return handler._replace(**{kind: scoped(one, new_scope) for kind, one in functions.items() if one})
+            return handler._replace(
+                **{kind: scoped(function, new_scope) for kind, function in functions.items() if function}
+            )
 
     @wraps(original := module.server)
     def server(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable
 from functools import partial, wraps
@@ -9,7 +10,19 @@ from typing import Any
 
 from phlareweb.agent.calls import Call, running_call
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
+
+#: Names of queues and routing keys may contain ids, which must not use up the label sets of tasks.
+MAX_QUEUES = 100
+#: With RabbitMQ's quorum queues, Celery puts the 28 bits of a delay before the routing key, at each retry.
+_DELAY_PREFIX = r"\A(?:(?:[01]\.){28})+"
+
+_queues = BoundedNames(MAX_QUEUES, "queues")
+
+
+def _task_labels(task: object, queue: object) -> LabelPairs:
+    return ("task", str(task)), ("queue", _queues[str(queue)])
 
 
 def job_labels(function: Any) -> LabelPairs:
@@ -41,8 +54,8 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
     def on_task_start(task: Any = None, **_keywords: Any) -> None:
         request = getattr(task, "request", None)
         delivery = getattr(request, "delivery_info", None) or {}
-        labels = (("task", str(getattr(task, "name", ""))), ("queue", str(delivery.get("routing_key") or "")))
-        running[id(request)] = profiler.begin_call(labels)
+        queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
+        running[id(request)] = profiler.begin_call(_task_labels(getattr(task, "name", ""), queue))
 
     def fail(task: Any, error: object) -> None:
         if isinstance(error, BaseException) and (call := running.get(id(getattr(task, "request", None)))):
@@ -73,9 +86,9 @@ def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
     @wraps(original)
     def perform(job: Any, *arguments: Any, **keywords: Any) -> Any:
         try:
-            labels = (("task", str(job.func_name)), ("queue", str(job.origin)))
+            labels = _task_labels(job.func_name, job.origin)
         except Exception:  # the job cannot be deserialized, which RQ reports itself
-            labels = (("task", ""), ("queue", ""))
+            labels = _task_labels("", "")
         return run_job(profiler, labels, partial(original, job, *arguments, **keywords))
 
     module.Job.perform = perform
@@ -88,7 +101,7 @@ def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
 
     @wraps(process)
     def process_message(worker: Any, message: Any) -> Any:
-        labels = (("task", str(message.actor_name)), ("queue", str(message.queue_name)))
+        labels = _task_labels(message.actor_name, message.queue_name)
         return run_job(profiler, labels, partial(process, worker, message))
 
     @wraps(store_exception)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from phlareweb.agent.config import AgentConfig
@@ -22,13 +23,21 @@ from phlareweb.agent.integrations import (
 from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 
+#: Features that only recent versions have. Nothing is missed without them.
+_OPTIONAL_MODULES = ("gunicorn.workers.gasgi",)
+
 
 def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> None:
     """Run each hook once the program has imported its module."""
+
+    def register(hooks: Mapping[str, Callable[..., None]], *arguments: object) -> None:
+        for module, hook in hooks.items():
+            profiler.import_hooks.register(module, partial(hook, profiler, *arguments))
+            if module not in _OPTIONAL_MODULES:
+                profiler.import_hooks.expect(module)
+
     for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates):
-        for module, hook in integration.HOOKS.items():
-            profiler.import_hooks.register(module, partial(hook, profiler))
+        register(integration.HOOKS)
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
-        for module, hook in integration.HOOKS.items():
-            profiler.import_hooks.register(module, partial(hook, profiler, statements))
+        register(integration.HOOKS, statements)

@@ -8,6 +8,7 @@ from typing import Any
 
 from phlareweb.agent.calls import current_call
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
 
 #: The route of a request that no known framework has routed.
@@ -18,13 +19,40 @@ _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "CONNECT
 _INITIAL_LABELS = {method: (NO_ROUTE, ("method", method)) for method in _METHODS}
 _OTHER_METHOD = (NO_ROUTE, ("method", "OTHER"))
 
+#: The failure of an application that breaks WSGI or ASGI. The server then sends 500, or closes the connection.
+INVALID_RESPONSE = "invalid response"
+
+#: The content types of responses that last until the client leaves.
+_EVENT_STREAM_TYPES = ("text/event-stream", "multipart/x-mixed-replace")
+#: The exceptions with which frameworks, servers and WebSocket libraries report that the client has left.
+_DISCONNECTS = frozenset(
+    {
+        *("ClientDisconnect", "ClientDisconnected", "NoMoreData", "RequestAborted", "UnreadablePostError"),
+        *("ConnectionClosed", "WebSocketDisconnect", "WebSocketDisconnected"),
+    }
+)
+
 
 class RunningRequest:
     """A request whose response is not complete yet. Creating one begins its call."""
 
-    __slots__ = ("_method", "call", "handled_error", "is_buffered", "is_routed", "prefix")
+    __slots__ = (
+        "_method",
+        "call",
+        "handled_error",
+        "has_status",
+        "is_buffered",
+        "is_routed",
+        "is_stream",
+        "prefix",
+        "scope",
+    )
 
-    def __init__(self, profiler: ProcessProfiler, method: Any) -> None:
+    def __init__(self, profiler: ProcessProfiler, method: Any, scope: Any = None) -> None:
+        """``scope`` is the WSGI environment or the ASGI scope."""
+        self.scope, self.is_stream = scope, False
+        #: Whether the application has started its response.
+        self.has_status = False
         #: The patterns of the mounts that the request has passed.
         self.prefix = ""
         #: A boundary inside a request that is not routed yet belongs to that request. Later it begins a sub-request.
@@ -41,8 +69,29 @@ class RunningRequest:
     def set_route(self, pattern: object, more: LabelPairs = ()) -> None:
         """Name the request after the pattern that matched it."""
         self.is_routed = True
-        labels = ("route", self.prefix + str(pattern)), self._method
-        self.call.rename(labels + more)
+        labels = (("route", self.prefix + str(pattern)), self._method, *more)
+        self.call.rename((*labels, STREAM) if self.is_stream else labels)
+
+    def mark_as_stream(self) -> None:
+        """Label the request as an event stream or a WebSocket."""
+        if not self.is_stream:
+            self.is_stream = True
+            self.call.rename((*self.call.pairs, STREAM))
+
+    def continues_in(self, scope: Any) -> bool:
+        """Return whether an inner boundary serves this request, as opposed to a sub-request.
+
+        After routing, it does if it gets the same method and path, as when an ASGI router hands over to a WSGI
+        application. The inner application then names the request.
+        """
+        if not self.is_routed:
+            return True
+        if self.scope is None or _target_of(self.scope) != _target_of(scope):
+            return False
+        self.is_routed = False
+        if _root_of(scope) == self.scope.get("app_root_path", _root_of(self.scope)):  # it routes the whole path again
+            self.prefix = ""
+        return True
 
     @property
     def variant(self) -> str:
@@ -55,19 +104,60 @@ class RunningRequest:
 
     def enter_mount(self, pattern: object) -> None:
         """Add a prefix to the route. The mount names the request unless the mounted application does."""
+        if self.is_routed:  # by a middleware's router, as in Connexion; the application's router starts again
+            self.prefix = ""
         self.prefix += str(pattern)
         if self.prefix:
-            self.call.rename((("route", self.prefix + "/*"), self._method))
+            self.set_route("/*")
+            self.is_routed = False
+
+    def fail(self, error: BaseException) -> None:
+        """Record an exception that ended the request, unless it only says that the client has left."""
+        error = sole_error(error)
+        if _DISCONNECTS.isdisjoint(kind.__name__ for kind in type(error).__mro__):
+            self.call.fail(error)
 
     def fail_with_status(self, status: object) -> None:
         """Record a 5xx response. Many frameworks send it while they handle the exception that caused it."""
         error = sys.exception() if self.handled_error is None else self.handled_error
-        self.call.fail(f"HTTP {status}" if error is None else sole_error(error))
+        if error is None:
+            self.call.fail(f"HTTP {status}")
+        else:
+            self.fail(error)
 
     def end(self) -> None:
         """End the call. Further calls of this method do nothing."""
-        self.call.state = self.handled_error = None  # both are reference cycles
+        self.call.state = self.handled_error = self.scope = None  # these can be reference cycles
         self.call.end()
+
+
+def _root_of(scope: Any) -> object:
+    return scope.get("SCRIPT_NAME", scope.get("root_path", ""))
+
+
+def _target_of(scope: Any) -> tuple[object, object]:
+    """Return the method and the whole path, as bytes. They are only compared."""
+    if "REQUEST_METHOD" in scope:
+        return scope["REQUEST_METHOD"], f"{_root_of(scope)}{scope.get('PATH_INFO', '')}".encode("latin-1", "replace")
+    return scope.get("method"), str(scope.get("path")).encode(errors="replace")
+
+
+def is_event_stream(headers: Any) -> bool:
+    """Return whether response headers, as pairs of text or of bytes, announce an event stream.
+
+    Only a list or tuple is read, because reading would consume an iterator.
+    """
+    try:
+        for name, value in headers if type(headers) in (list, tuple) else ():
+            if len(name) == len("content-type") and _text(name).lower() == "content-type":
+                return _text(value).startswith(_EVENT_STREAM_TYPES)
+    except (TypeError, ValueError):  # the server reports invalid headers itself
+        pass
+    return False
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else str(value, "latin-1")
 
 
 def running_request() -> RunningRequest | None:

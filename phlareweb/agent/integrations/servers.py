@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any
 
+from phlareweb.agent.import_hooks import report_unsupported
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.wsgi import wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
@@ -55,6 +56,8 @@ def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: Pro
     def run(server: Any, *arguments: Any, **keywords: Any) -> Any:
         if hasattr(server, attribute):
             setattr(server, attribute, _measured(serve, getattr(server, attribute)))
+        else:
+            report_unsupported(module.__name__, f"{class_name} has no attribute {attribute!r}")
         return original(server, *arguments, **keywords)
 
     setattr(owner, name, run)

@@ -27,6 +27,7 @@ def _hook_routing(profiler: ProcessProfiler, module: Any) -> None:
 
     module.Mount.handle = handle
     module.Route.handle = _naming(profiler, module.Route.handle)
+    module.WebSocketRoute.handle = _naming(profiler, module.WebSocketRoute.handle)
 
 
 def _naming(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
@@ -53,8 +54,9 @@ def _pattern_of(route: Any, scope: Any) -> object:
 
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
     # Depending on its version, FastAPI inherits Starlette's method, extends it or replaces it.
-    if (original := vars(module.APIRoute).get("handle")) is not None:
-        module.APIRoute.handle = _naming(profiler, original)
+    for route in (module.APIRoute, module.APIWebSocketRoute):
+        if (original := vars(route).get("handle")) is not None:
+            route.handle = _naming(profiler, original)
 
 
 def _hook_exception_handler(_profiler: ProcessProfiler, module: Any) -> None:

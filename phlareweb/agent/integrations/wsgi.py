@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import wraps
 from typing import Any
 
-from phlareweb.agent.integrations.requests import RunningRequest, running_request
+from phlareweb.agent.integrations.requests import INVALID_RESPONSE, RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
 
 
@@ -15,25 +15,36 @@ def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
 
     @wraps(original)
     def serve(application: Any, environ: Any, start_response: Any) -> Any:
-        if (outer := running_request()) and not outer.is_routed:
+        if (outer := running_request()) and outer.continues_in(environ):
             return original(application, environ, start_response)
-        request = RunningRequest(profiler, environ.get("REQUEST_METHOD"))
+        request = RunningRequest(profiler, environ.get("REQUEST_METHOD"), environ)
+        if is_websocket := "HTTP_UPGRADE" in environ and environ["HTTP_UPGRADE"].lower() == "websocket":
+            request.mark_as_stream()
+            request.has_status = True  # the application takes over the socket
 
         def start_observed_response(status: Any, *arguments: Any, **keywords: Any) -> Any:
+            request.has_status = True
             if isinstance(status, str) and status >= "5":
                 request.fail_with_status(status[:3])
+            if not request.is_buffered and arguments and is_event_stream(arguments[0]):
+                request.mark_as_stream()
             return start_response(status, *arguments, **keywords)
 
         try:
             body = original(application, environ, start_observed_response)
         except BaseException as error:  # gunicorn's and gevent's timeouts are not subclasses of Exception
-            request.call.fail(error)
+            # After a WebSocket, libraries raise these two to keep the server from sending a response.
+            if not (is_websocket and type(error) in (StopIteration, ConnectionError)):
+                request.fail(error)
             request.end()
             raise
-        if (request.is_buffered and type(body).__name__ != "generator") or not _is_stream(body, environ):
-            request.end()
-            return body
-        return StreamedBody(request, body)
+        if not request.is_buffered or type(body).__name__ == "generator":
+            if _is_stream(body, environ):
+                return StreamedBody(request, body)
+            if not (request.has_status and _has_bytes(body)) and not is_websocket:
+                request.call.fail(INVALID_RESPONSE)
+        request.end()
+        return body
 
     return serve
 
@@ -41,11 +52,19 @@ def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
 def _is_stream(body: Any, environ: Any) -> bool:
     """Return whether iterating over a body runs the application's code.
 
-    Other bodies must reach the server unwrapped, because it takes their length or sends them with ``sendfile``.
+    Other bodies must reach the server unwrapped, because it takes their length or sends them with ``sendfile``. Like
+    servers, this asks the object and not its type, because the type of a tracer's proxy has every special method.
     """
-    kind = type(body)
+    kind = body.__class__
     is_file = kind is environ.get("wsgi.file_wrapper") or kind.__name__ == "FileWrapper" or hasattr(body, "fileno")
-    return hasattr(kind, "__iter__") and not hasattr(kind, "__len__") and not is_file
+    return hasattr(body, "__iter__") and not hasattr(body, "__len__") and not is_file
+
+
+def _has_bytes(body: Any) -> bool:
+    """Return False for the usual mistakes in a complete body: none at all, or text."""
+    if type(body) in (list, tuple):
+        return not body or type(body[0]) is not str
+    return body is not None and (type(body) is not str or not body)
 
 
 class StreamedBody:
@@ -71,9 +90,13 @@ class StreamedBody:
             chunk = next(self._chunks)
         except BaseException as error:
             if not isinstance(error, StopIteration):
-                call.fail(error)
+                self._request.fail(error)
+            elif not self._request.has_status:
+                call.fail(INVALID_RESPONSE)
             self._request.end()
             raise
+        if type(chunk) is str:
+            call.fail(INVALID_RESPONSE)
         call.suspend()
         return chunk
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import json
 import subprocess
 import sys
@@ -14,10 +15,11 @@ import pytest
 
 from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 from phlareweb.agent.integrations.graphql import MAX_OPERATIONS
+from phlareweb.agent.integrations.jobs import MAX_QUEUES
 from tests.integration.agent.programs.timed import MILLISECONDS, PAYMENTS, REPORTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import ROOT, free_port, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -99,7 +101,14 @@ def test_an_application_without_a_framework_has_calls_by_method(receiver: Profil
     assert by_leaf(receiver, "failures", method="POST") == {"HTTP 502": 1}
 
 
-GRPC = {"/Shop/Get": 4, "/Shop/List": 2}, {"gRPC INTERNAL": 1, "KeyError": 1, "ValueError": 1}
+QUIET_DDTRACE = {
+    f"DD_{feature}_ENABLED": "false"
+    for feature in ("INSTRUMENTATION_TELEMETRY", "REMOTE_CONFIGURATION", "CRASHTRACKING", "SYMBOL_DATABASE_UPLOAD")
+}
+GRPC = (
+    {"/Shop/Get": 5, "/Shop/List": 2, "/Shop/Chat": 1},
+    {"gRPC INTERNAL": 1, "gRPC DEADLINE_EXCEEDED": 1, "KeyError": 1, "ValueError": 1},
+)
 CALLS_AND_FAILURES = {
     "bodies": (
         {"/file": 2, "/broken": 1, "/cancelled": 1, "/batch": 1, "/later": 1, "__main__.bodies.<locals>.send_mail": 1},
@@ -112,6 +121,7 @@ CALLS_AND_FAILURES = {
     "rest_extensions": ({"/flask": 2, "/django": 2}, {"KeyError": 1, "Unavailable": 1}),
     "caught_errors": ({"/<status>": 4, "/{status}": 2}, {"KeyError": 1, "OSError": 1, "EOFError": 1}),
     "dramatiq": ({"parse": 3}, {"ValueError": 1}),
+    "traced_stream": ({"/export": 1}, {"EOFError": 1}),
     "grpc threads": GRPC,
     "grpc asyncio": GRPC,
 }
@@ -121,10 +131,46 @@ CALLS_AND_FAILURES = {
 def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -> None:
     calls, failures = CALLS_AND_FAILURES[program]
 
-    receiver.profile([sys.executable, "integrated.py", *program.split()])
+    receiver.profile([sys.executable, "integrated.py", *program.split()], **QUIET_DDTRACE)
     wait_for_total(receiver, "calls", sum(calls.values()))
 
     assert (by_leaf(receiver, "calls"), by_leaf(receiver, "failures")) == (calls, failures)
+    assert receiver.total("calls", call_kind="stream") == calls.get("/Shop/Chat", 0)
+
+
+def test_celery_queues_have_no_delay_and_are_bounded_in_number(receiver: ProfileReceiver) -> None:
+    receiver.profile([sys.executable, "integrated.py", "routing_keys", str(MAX_QUEUES + 1)])
+    wait_for_total(receiver, "calls", MAX_QUEUES + 4)
+
+    assert [receiver.total("calls", queue=queue) for queue in ("0.mail", "user.0", "[other]")] == [3, 1, 2]
+
+
+def test_a_library_that_cannot_be_hooked_is_reported(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    for file in ("grpc/__init__.py", "grpc/aio.py"):
+        (tmp_path / file).parent.mkdir(exist_ok=True)
+        (tmp_path / file).touch()
+
+    done = receiver.profile([sys.executable, "-c", "import grpc.aio"], PYTHONPATH=f"{tmp_path}:{ROOT}")
+
+    assert "this version of grpc is not fully supported: the module grpc._server is missing" in done.stderr
+    assert "this version of grpc.aio is not fully supported: AttributeError" in done.stderr
+
+
+def test_the_pinned_libraries_are_fully_supported(receiver: ProfileReceiver) -> None:
+    modules = "aiohttp.web, asyncpg, celery.signals, django.core.handlers.asgi, dramatiq, fastapi, flask, gevent.pywsgi"
+    modules += ", granian.asgi, graphql, grpc._server, gunicorn.workers.sync, psycopg, rq, sqlalchemy, uvicorn"
+
+    assert "supported" not in receiver.profile([sys.executable, "-c", f"import {modules}"]).stderr
+
+
+def test_opentelemetry_that_is_injected_through_the_path_stays_on(receiver: ProfileReceiver) -> None:
+    folder = Path(importlib.util.find_spec("opentelemetry.instrumentation.auto_instrumentation").origin).parent
+    code = "from opentelemetry import trace; print(type(trace.get_tracer_provider()).__name__)"
+    exporters = {f"OTEL_{signal}_EXPORTER": "none" for signal in ("TRACES", "METRICS", "LOGS")}
+
+    done = receiver.profile([sys.executable, "-c", code], PYTHONPATH=f"{folder}:{ROOT}", **exporters)
+
+    assert done.stdout == "TracerProvider\n"
 
 
 def test_a_catch_all_route_is_split_by_page_type(receiver: ProfileReceiver, tmp_path: Path) -> None:

@@ -237,43 +237,53 @@ def dramatiq():
 
 def grpc(kind):
     import grpc
+    import shop_pb2_grpc
+    from google.protobuf.wrappers_pb2 import StringValue as Text
 
-    def get(request, context):
-        return context.abort(grpc.StatusCode[request.decode()], "") if request else b"ok"
+    class Shop:
+        def Get(self, request, context):
+            if request.value == "late":
+                time.sleep(context.time_remaining() + 0.01)
+                return request
+            return context.abort(grpc.StatusCode[request.value], "") if request.value else request
 
-    async def get_async(request, context):
-        return await get(request, context) if request else b"ok"
+        def List(self, request, _context):
+            yield request
+            yield Text(value=str(int(request.value)))
 
-    def stream(request, _context):
-        yield b"a"
-        yield b"%d" % int(request)
+        def Chat(self, requests, _context):
+            yield from requests
 
-    async def stream_async(request, context):
-        for item in stream(request, context):
-            yield item
+    class AsyncShop:
+        async def Get(self, request, context):
+            response = Shop().Get(request, context)
+            return response if response is request else await response
 
-    def handlers(get, stream):
-        methods = {
-            "Get": grpc.unary_unary_rpc_method_handler(get),
-            "List": grpc.unary_stream_rpc_method_handler(stream),
-        }
-        return [grpc.method_handlers_generic_handler("Shop", methods)]
+        async def List(self, request, context):
+            for response in Shop().List(request, context):
+                yield response
+
+        async def Chat(self, requests, _context):
+            async for request in requests:
+                yield request
+
+    def listen(server, shop):
+        shop_pb2_grpc.add_ShopServicer_to_server(shop, server)
+        return server.add_insecure_port("127.0.0.1:0")
 
     def visit(port):
         with grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)]) as channel:
-            codes = [
-                channel.unary_unary("/Shop/Get").future(one).code().name
-                for one in (b"", b"NOT_FOUND", b"INTERNAL", b"?")
-            ]
+            shop = shop_pb2_grpc.ShopStub(channel)
+            codes = [shop.Get.future(Text(value=value)).code().name for value in ("", "NOT_FOUND", "INTERNAL", "?")]
             assert codes == ["OK", "NOT_FOUND", "INTERNAL", "UNKNOWN"]
             assert channel.unary_unary("/Shop/Missing").future(b"").code().name == "UNIMPLEMENTED"
-            assert list(channel.unary_stream("/Shop/List")(b"1")) == [b"a", b"1"]
+            assert len(list(shop.List(Text(value="1")))) == len(list(shop.Chat(iter([Text(), Text()])))) == 2
             with suppress(grpc.RpcError):
-                list(channel.unary_stream("/Shop/List")(b"?"))
+                list(shop.List(Text(value="?")))
+            assert shop.Get.future(Text(value="late"), timeout=2).code().name == "DEADLINE_EXCEEDED"
 
     async def serve_async():
-        server = grpc.aio.server(handlers=handlers(get_async, stream_async))
-        port = server.add_insecure_port("127.0.0.1:0")
+        port = listen(server := grpc.aio.server(), AsyncShop())
         await server.start()
         await asyncio.to_thread(visit, port)
         await server.stop(60)
@@ -281,11 +291,40 @@ def grpc(kind):
     if kind == "asyncio":
         asyncio.run(serve_async())
     else:
-        server = grpc.server(ThreadPoolExecutor(2), handlers(get, stream))
-        port = server.add_insecure_port("127.0.0.1:0")
-        server.start()
-        visit(port)
-        server.stop(60).wait()
+        with ThreadPoolExecutor(2) as pool:
+            port = listen(server := grpc.server(pool), Shop())
+            server.start()
+            visit(port)
+            server.stop(60).wait()
+
+
+def traced_stream():
+    """ddtrace puts a proxy around the body, whose type has a length."""
+    import ddtrace
+    import flask
+
+    def rows():
+        yield b"a"
+        raise EOFError
+
+    ddtrace.patch(flask=True)
+    ddtrace.tracer.enabled = False
+    app = flask.Flask("shop")
+    app.get("/export")(rows)
+    setup_testing_defaults(environ := {"PATH_INFO": "/export"})
+    with suppress(EOFError):
+        list(app(environ, lambda *_: None))
+
+
+def routing_keys(count):
+    from celery import Celery
+    from kombu.transport.native_delayed_delivery import calculate_routing_key
+
+    task = Celery(broker="memory://").task(name="remind")(lambda: None)
+    for seconds in (1, 30, 3600):
+        task.apply(routing_key=calculate_routing_key(seconds, "0.mail"))
+    for number in range(int(count)):
+        task.apply(routing_key=f"user.{number}")
 
 
 def templates(folder):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config
+from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config, doubtful_labels
 from phlareweb.config.env import Environment
 
 URL = "http://127.0.0.1:4040"
@@ -29,6 +29,14 @@ def test_url_is_the_only_required_setting():
         Start.FIRST_USE,
         [],
     )
+
+
+@pytest.mark.parametrize(("labels", "notices"), [("a=b c=d", 1), ("a=b;c=d", 1), ("a=b c,d=e=f", 0)])
+def test_labels_with_another_separator_get_a_notice_and_are_still_used(labels: str, notices: int):
+    config, problems = read(LABELS=labels)
+
+    assert (len(doubtful_labels(config)), problems) == (notices, [])
+    assert config.labels[0] == ("a", labels.split(",")[0][2:])
 
 
 def test_all_other_options_can_be_set():
