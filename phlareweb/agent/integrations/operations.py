@@ -104,9 +104,9 @@ def _classified(
 ) -> tuple[int, Operation] | None:
     """Return the arguments of ``count_query``. The start is moved so that classifying adds nothing to the duration."""
     duration_ns = now_ns() - start_ns
-    outcome = (None, sys.exception()) if result is _RAISED else (result, None)
+    result, failure = (None, sys.exception()) if result is _RAISED else (result, None)
     try:
-        operation = classify(Invocation(arguments, keywords, *outcome, duration_ns))
+        operation = classify(Invocation(arguments, keywords, result, failure, duration_ns))
     except Exception as error:
         report_uncounted(error)
         return None

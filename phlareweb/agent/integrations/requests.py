@@ -31,6 +31,8 @@ _DISCONNECTS = frozenset(
         *("ConnectionClosed", "WebSocketDisconnect", "WebSocketDisconnected"),
     }
 )
+_SERVER_MODULES = ("gunicorn.http.", "gevent.pywsgi", "cheroot.", "werkzeug.serving")
+_SOCKET_MODULES = ("socket", "ssl", "pyio", "gevent._socket", "gevent.ssl")
 
 
 class RunningRequest:
@@ -113,8 +115,7 @@ class RunningRequest:
 
     def fail(self, error: BaseException) -> None:
         """Record an exception that ended the request, unless it only says that the client has left."""
-        error = sole_error(error)
-        if _DISCONNECTS.isdisjoint(kind.__name__ for kind in type(error).__mro__):
+        if not _is_disconnect(error := sole_error(error)):
             self.call.fail(error)
 
     def fail_with_status(self, status: object) -> None:
@@ -129,6 +130,17 @@ class RunningRequest:
         """End the call. Further calls of this method do nothing."""
         self.call.state = self.handled_error = self.scope = None  # these can be reference cycles
         self.call.end()
+
+
+def _is_disconnect(error: BaseException) -> bool:
+    if not isinstance(error, ConnectionError):
+        return not _DISCONNECTS.isdisjoint(kind.__name__ for kind in type(error).__mro__)
+    # Outgoing calls raise these too. The innermost code above the socket tells whose connection it was.
+    raiser, traceback = "", error.__traceback__
+    while traceback is not None:
+        module, traceback = str(traceback.tb_frame.f_globals.get("__name__")), traceback.tb_next
+        raiser = raiser if module.lstrip("_").startswith(_SOCKET_MODULES) else module
+    return raiser.startswith(_SERVER_MODULES)
 
 
 def _root_of(scope: Any) -> object:

@@ -78,6 +78,7 @@ REQUESTS = {
         *((Client.leave_upload, f"/{name}/upload", "") for name in ("flask", "django")),
         *((Client.leave_events, f"/{name}/events", "") for name in ("flask", "django")),
         (Client.chat, "/flask/echo", ""),
+        (Client.get, "/flask/broken", ""),
         *((Client.get, f"/plain/{name}", NO_ROUTE) for name in ("empty", "silent", "lazy-silent", "text", "lazy-text")),
     ],
     "uvicorn --factory outcomes:asgi --lifespan off --port {}": [

@@ -320,11 +320,11 @@ def routing_keys(count):
     from celery import Celery
     from kombu.transport.native_delayed_delivery import calculate_routing_key
 
-    task = Celery(broker="memory://").task(name="remind")(lambda: None)
+    task = Celery(broker="memory://").task(name="remind")(compute)
     for seconds in (1, 30, 3600):
-        task.apply(routing_key=calculate_routing_key(seconds, "0.mail"))
+        task.apply([0], routing_key=calculate_routing_key(seconds, "0.mail"))
     for number in range(int(count)):
-        task.apply(routing_key=f"user.{number}")
+        task.apply([0], routing_key=f"user.{number}")
 
 
 def templates(folder):

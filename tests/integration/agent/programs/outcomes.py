@@ -1,6 +1,7 @@
 """Applications whose requests end in every way. The first segment of a path selects the framework."""
 
 import asyncio
+import socket
 import time
 
 EVENT, EVENTS = b"data: ping\n\n", "text/event-stream"
@@ -24,6 +25,13 @@ async def await_cancelled_task(_request=None):
     await task
 
 
+def write_to_closed_socket():
+    own, other = socket.socketpair()
+    other.close()
+    with own:
+        own.send(b"raises BrokenPipeError")
+
+
 def set_up_django(stream):
     import django
     from django.conf import settings
@@ -44,6 +52,7 @@ def flask_app():
 
     app = Flask("shop")
     app.add_url_rule("/flask/upload", "upload", lambda: request.data, methods=["POST"])
+    app.add_url_rule("/flask/broken", "broken", write_to_closed_socket)
     app.add_url_rule("/flask/events", "events", lambda: Response(events(), mimetype=EVENTS))
     app.add_url_rule("/flask/pets/<int:status>", "pet", lambda status: ("", status))
 
