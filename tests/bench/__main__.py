@@ -3,6 +3,8 @@ where it has a goal; a summary of the goals at the end.
 
 A goal is written with its comparison, as ``<= 0.8``; a plain number is an upper bound. Compare only figures of the same
 run: the machine may be slower the next time.
+
+Each benchmark takes its sizes from :func:`tests.bench.size.sized`, and ``test_trials.py`` runs it at its trial size.
 """
 
 from __future__ import annotations
@@ -39,7 +41,6 @@ MODULES = (
     "redises",
     "backup",
     "access",
-    "large_files",
     "compare",
     "releases",
     "attention",

@@ -24,6 +24,7 @@ import numpy as np
 import psutil
 
 from tests.bench.load import recorded_profile, requests, run
+from tests.bench.size import sized
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
 
 GOAL = "<= 1.10"
@@ -183,8 +184,8 @@ def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--with", dest="features", nargs="*", choices=list(FEATURES), default=list(FEATURES))
-    parser.add_argument("--rounds", type=int, default=10, help="turns of each server")
-    parser.add_argument("--seconds", type=float, default=1.5, help="length of a turn")
+    parser.add_argument("--rounds", type=int, default=sized(10, 1), help="turns of each server")
+    parser.add_argument("--seconds", type=float, default=sized(1.5, 0.3), help="length of a turn")
     arguments = parser.parse_args()
     os.environ.pop("PHLARE_DATA_DIR", None)
     with tempfile.TemporaryDirectory(prefix="phlareweb-bench-") as name:

@@ -16,12 +16,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.bench.bench_end_to_end import show
+from tests.bench.size import sized
 from tests.integration.agent.accuracy import KINDS, score, true_costs
 from tests.integration.agent.receiver import receiving, run
 from tests.integration.agent.services import SERVICES, shown_shares
 
 #: CPU seconds of each program and service.
-SECONDS = float(os.environ.get("PHLARE_BENCH_SECONDS", "3"))
+SECONDS = float(os.environ.get("PHLARE_BENCH_SECONDS", sized(3, 0.5)))
 
 
 def _phlare_run(program: list[str]) -> float:
@@ -67,7 +68,8 @@ def main() -> None:
     with ExitStack() as stack:
         for _ in range(2 * len(os.sched_getaffinity(0)) if "crowded" in sys.argv else 0):
             stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"])).kill)
-        for name in [word for word in sys.argv[1:] if word != "crowded"] or (*KINDS, *SERVICES):
+        everything = sized((*KINDS, *SERVICES), (min(KINDS), min(SERVICES)))
+        for name in [word for word in sys.argv[1:] if word != "crowded"] or everything:
             (measure_service if name in SERVICES else measure_program)(name)
 
 

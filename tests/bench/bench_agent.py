@@ -28,14 +28,15 @@ from pathlib import Path
 import psutil
 
 from tests.bench.bench_end_to_end import show
+from tests.bench.size import sized
 from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "50"))  # ten seconds, which is the interval of the uploads
+ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(50, 1)))  # ten seconds, the interval of the uploads
 #: Starts per program. Two starts of one program differ by a few per cent because of their memory layout.
-STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
+STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", sized(7, 1)))
 #: Warm-up rounds, which are not counted because they still load code. A round is one turn on each core.
-WARMING = 10
+WARMING = sized(10, 0)
 TURN_SECONDS = 0.1
 PATHS = {"list": "/items", "page": "/page", "empty": "/items/7"}
 GOALS = {"list": "<= 3", "page": "<= 3", "empty": ""}

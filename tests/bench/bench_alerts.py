@@ -27,13 +27,14 @@ from prometheus_client import CollectorRegistry, Gauge, start_http_server
 from ingest.rules.groups import METRICS_OFFSET_MS
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_rules import load_rules, stock
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.promql.prometheus_servers import alerting_prometheus, is_ready
 
-INTERVAL_SECONDS = 60
+INTERVAL_SECONDS = sized(60, 5)
 #: A phase outlasts an interval, so each fault overlaps an evaluation. Gauges stay high longer than any alert may take.
-PHASE_SECONDS, HIGH_SECONDS, BETWEEN_RISES_SECONDS = 70, 200, 3
-GROUP = {"name": "watched", "rules": [{"alert": "Hot", "expr": "heat > 0"}]}
+PHASE_SECONDS, HIGH_SECONDS, BETWEEN_RISES_SECONDS = sized(70, 4), 200, 3
+GROUP = {"name": "watched", "interval": f"{INTERVAL_SECONDS}s", "rules": [{"alert": "Hot", "expr": "heat > 0"}]}
 HEAVY = 'sum by (__name__, job) ({__name__=~"m.*_total"})'
 OWN, OTHER = "phlareweb", "prometheus"
 
@@ -164,7 +165,7 @@ def bench(folder: Path, count: int) -> None:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="bench alerts", description=__doc__)
-    parser.add_argument("--rules", type=int, nargs="+", default=[250, 2000])
+    parser.add_argument("--rules", type=int, nargs="+", default=sized([250, 2000], [8]))
     for count in parser.parse_args().rules:
         with tempfile.TemporaryDirectory(prefix="phlareweb-bench-") as name:
             bench(Path(name), count)

@@ -20,14 +20,15 @@ from ingest.findings.releases import slower
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
+from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 
-SERVICES, WEEKS, PODS = 20, 4, 5
+SERVICES, WEEKS, PODS = sized((20, 4, 5), (3, 2, 5))
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
 #: Random variants of each memory scenario.
-SEEDS = 50
+SEEDS = sized(50, 1)
 #: The minimum length of the baseline before a release, in minutes.
 BEFORE = 60
 

@@ -20,13 +20,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.bench.bench_end_to_end import show
+from tests.bench.size import sized
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
 from tests.support.cluster.faults import displaced
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
-TENANTS = (1, 2000, 5000)
+TENANTS = sized((1, 2000, 5000), (2,))
 #: The minimum number of pushes before the first backup. Every tenant pushes at least once.
-PUSHES = 200
+PUSHES = sized(200, 20)
 PUSHERS = 8
 #: Each pusher's pause between two pushes during the backups.
 PAUSE_SECONDS = 0.2

@@ -34,14 +34,15 @@ from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from tests.bench.bench_head_block import cpu_push
+from tests.bench.size import sized
 from tests.support.kernels import warm_up_all
 from tests.support.storage.memory_bucket import MemoryBucket
 
 TENANT = "bench"
-BLOCKS = (10, 100, 300)
-SERVICES = 20
-PUSHES = 30
-WRITTEN = 10  #: blocks with distinct content; the others are hard links to their files
+BLOCKS = sized((10, 100, 300), (3,))
+SERVICES = sized(20, 8)
+PUSHES = sized(30, 2)
+WRITTEN = sized(10, 2)  #: blocks with distinct content; the others are hard links to their files
 MIB = 1 << 20
 
 

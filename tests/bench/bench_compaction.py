@@ -26,10 +26,11 @@ from ingest.storage.merge.compact import compact
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import NS_PER_HOUR
+from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids
 
-SERVICES, PODS, PROFILES = 8, 4, 90
+SERVICES, PODS, PROFILES = sized((8, 4, 90), (2, 2, 5))
 STEP_NS = 30 * 10**9
 CPU = SampleType("cpu", "nanoseconds")
 

@@ -31,13 +31,14 @@ from ingest.profiles.record.record import encode_record
 from ingest.storage.files.fs import directory_bytes
 from tests.bench.load import labels, recorded_profile
 from tests.bench.pprof_pushes import read_pprof, resampled_pprof_bytes
+from tests.bench.size import sized
 from tests.support.cluster.cluster import ROOT, Cluster
 from tests.support.kernels import warm_up_all
 
 #: CPU a pushed profile may cost, in milliseconds: in all web processes together, and in each ingester.
 DISTRIBUTOR_GOAL, INGESTER_GOAL = "<= 0.8", "<= 0.35"
 MAX_REQUESTS_PER_SECOND = 2500
-SIZE_PROFILES, REPLAY_PROFILES = 200, 2000
+SIZE_PROFILES, REPLAY_PROFILES = sized((200, 2000), (10, 20))
 STEP_NS = 10_000_000_000
 
 
@@ -230,7 +231,7 @@ def bench_replay(folder: Path, records: Sequence[bytes]) -> None:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=6.0, help="length of each measurement under load")
+    parser.add_argument("--seconds", type=float, default=sized(6.0, 0.3), help="length of each measurement under load")
     parser.add_argument("--web-workers", type=int, default=1)
     parser.add_argument("--only", choices=("pushes", "kept"))
     arguments = parser.parse_args()

@@ -1,7 +1,7 @@
 """Load times of the pages that cover all services, with 1 000 services and a month of profiles.
 
-Run ``python -m tests.bench first_page``; ``--services 10`` is a short trial. On the last day some services use twice
-the CPU time, so that the page has findings. The server, its workers and the browser share the machine.
+Run ``python -m tests.bench first_page``. On the last day some services use twice the CPU time, so that the page has
+findings. The server, its workers and the browser share the machine.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from ingest.storage.head.head import Head
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
+from tests.bench.size import sized
 from tests.browser.conftest import CHROMIUM
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.profiles.python_stacks import python_stack
@@ -109,7 +110,7 @@ def measure(browser: Browser, port: int, name: str) -> None:
 def main() -> None:
     """Print all figures."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--services", type=int, default=1000)
+    parser.add_argument("--services", type=int, default=sized(1000, 2))
     services = parser.parse_args().services
     warm_up_core()
     with tempfile.TemporaryDirectory() as folder, sync_playwright() as playwright:

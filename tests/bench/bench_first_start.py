@@ -23,6 +23,7 @@ from pathlib import Path
 
 import psutil
 
+from tests.bench.size import sized
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
@@ -30,7 +31,7 @@ GOALS = {"first_page": 30.0, "first_flame_graph": 40.0}
 IDLE_GOALS = {"MiB": 573.0, "% of a core": 2.7}
 PATIENCE_SECONDS = 1800.0
 #: How long the processes settle before the idle measurement, and how long that measurement lasts.
-REST_SECONDS, IDLE_SECONDS = 15.0, 30.0
+REST_SECONDS, IDLE_SECONDS = sized((15.0, 30.0), (0.0, 0.5))
 
 
 def _command(folder: Path, options: argparse.Namespace, port: int) -> tuple[list[str], Path, dict[str, str]]:

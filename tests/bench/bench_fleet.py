@@ -35,11 +35,12 @@ from ingest.profiles.call_types import CPU_TIME
 from ingest.storage.files.fs import directory_bytes
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
+from tests.bench.size import sized
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
 from tests.support.cluster.memory import MIB, cluster_memory
 from tests.support.cluster.prepared import prepare
 
-_WORKERS_PER_SERVICE, _WORKERS_PER_POD = 20, 4
+_WORKERS_PER_SERVICE, _WORKERS_PER_POD = sized((20, 4), (2, 1))
 _CONNECTIONS = 4
 _WEEK_SECONDS, _DEPLOYS_PER_WEEK = 7 * 86_400, 35
 
@@ -349,8 +350,8 @@ def running(folder: Path, options: argparse.Namespace) -> Iterator[Cluster]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--workers", type=int, default=500)
-    parser.add_argument("--minutes", type=int, default=60)
+    parser.add_argument("--workers", type=int, default=sized(500, 50))
+    parser.add_argument("--minutes", type=int, default=sized(60, 1))
     parser.add_argument("--replicas", type=int, default=1)
     parser.add_argument("--alone", action="store_true", help="without the second server")
     kind = parser.add_mutually_exclusive_group()
@@ -358,7 +359,7 @@ def main() -> None:
     kind.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
     kind.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
     parser.add_argument("--recording", type=Path, help="a folder of uploads; it is recorded if it does not exist")
-    parser.add_argument("--record-seconds", type=int, default=400)
+    parser.add_argument("--record-seconds", type=int, default=sized(400, 8))
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
     parser.add_argument("--no-tracing", action="store_true", help="record without span and trace ids")
     parser.add_argument("--data-dir", type=Path, help="an empty folder in which the server's data is left")

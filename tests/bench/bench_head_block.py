@@ -25,6 +25,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from tests.bench.pprof_pushes import Recorded, read_pprof, resampled_pprof_bytes
+from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.kernels import warm_up_all
 
@@ -73,7 +74,7 @@ def cpu_push(number: int, nodes: int = 1500, samples: int = 500, seed: int = 1) 
 def bench_append() -> None:
     """Measure consecutive appends to a head. The first push already adds all symbols."""
     base = cpu_push(0)
-    pushes = [cpu_push(number) for number in range(1, 300)]
+    pushes = [cpu_push(number) for number in range(1, sized(300, 3))]
     head = new_head()
     head.append(base)
     times = []
@@ -93,17 +94,18 @@ def bench_merge() -> None:
     head = new_head()
     base = cpu_push(0, nodes=20_000, samples=5_000)
     rng = np.random.default_rng(3)
-    for number in range(200):
+    for number in range(sized(200, 2)):
         node = np.sort(rng.choice(np.arange(1, base.symbols.node_count), 5_000, replace=False)).astype(np.uint32)
         group = replace(base.groups[0], profile_id=rng.bytes(16), sample_node=node, time_ns=number * STEP_NS)
         head.append(replace(base, groups=(group,)))
     wanted = np.array([1], np.int64)
 
-    def merged(part: Head | Block) -> object:
+    def merged() -> object:
+        part = head.snapshot()
         rows = part.rows(wanted, 0, 2**62)
         return build_flamegraph(part.merge(rows.row_index, by_name=True), 8192)
 
-    show("head: 1 000 000 samples to flame graph data", best_seconds(lambda: merged(head)) * 1e3, "ms", "<= 100")
+    show("head: 1 000 000 samples to flame graph data", best_seconds(merged) * 1e3, "ms", "<= 100")
     with tempfile.TemporaryDirectory() as folder:
         start = time.perf_counter()
         meta = write_block(head.snapshot().content(), IDENTITY, Path(folder))
@@ -126,7 +128,7 @@ def bench_size() -> None:
     _show_size("ten consecutive heap profiles", pushes, sum(one.gzip_bytes for one in heap))
     for name, count in (("go_cpu", 200), ("python_cpu", 200), ("go_heap_medium", 50)):
         recorded = read_pprof(CORPUS / "pprof" / f"{name}.pb.gz")
-        _show_size(f"{count} resampled {name} profiles", *_resampled(recorded, count))
+        _show_size(f"{count} resampled {name} profiles", *_resampled(recorded, sized(count, 2)))
 
 
 def _resampled(recorded: Recorded, count: int) -> tuple[list[PushRecord], int]:

@@ -29,6 +29,7 @@ from ingest.storage.metrics.head import SampleHead
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import Samples, identity_of, labels_of, merged_by_kind
 from tests.bench.bench_end_to_end import show
+from tests.bench.size import sized
 from tests.support.promql.histograms import Histogram
 from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import field, series
@@ -113,7 +114,7 @@ def measure(kind: str, pods: int, folder: Path) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pods", type=int, default=200)
+    parser.add_argument("--pods", type=int, default=sized(200, 2))
     pods = parser.parse_args().pods
     for kind in QUERIES:
         with tempfile.TemporaryDirectory() as folder:

@@ -30,6 +30,7 @@ from ingest.storage.merge.bounds import bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.content import PickedSamples
 from ingest.time_units import NS_PER_HOUR
+from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids
 
@@ -130,7 +131,7 @@ def merge(folder: Path, share: int) -> None:
 
 if __name__ == "__main__":
     warm_up_core()
-    divided_by = int(sys.argv[-1]) if len(sys.argv) > 1 else 1
+    divided_by = int(sys.argv[-1]) if len(sys.argv) > 1 else sized(1, 500)
     if len(sys.argv) > 2:
         merge(Path(sys.argv[1]), divided_by)
     else:

@@ -25,10 +25,11 @@ from tests.bench.bench_end_to_end import running, show
 from tests.bench.bench_metrics import AGAIN, PromqlServer, labels
 from tests.bench.month import DAY_MS
 from tests.bench.side_by_side import Report
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster
 from tests.support.promql.prometheus_servers import storing_prometheus
 
-DAYS = 30
+DAYS = sized(30, 4)
 RATES = "sum by (job) (rate(http_requests_total[5m]))"
 #: Expression, days, seconds of a step, and the goal.
 QUESTIONS = {
@@ -83,8 +84,8 @@ def _peak_mib(pid: int) -> float:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="bench long_ranges", description=__doc__)
-    parser.add_argument("--series", type=int, nargs="+", default=[600, 10_000])
-    parser.add_argument("--rounds", type=int, default=2, help="how often each question counts")
+    parser.add_argument("--series", type=int, nargs="+", default=sized([600, 10_000], [20]))
+    parser.add_argument("--rounds", type=int, default=sized(2, 1), help="how often each question counts")
     parser.add_argument("--keep", type=Path, help="folder in which the samples stay for the next run")
     arguments = parser.parse_args()
     report = Report()

@@ -26,6 +26,7 @@ import numpy as np
 from tests.bench.bench_end_to_end import cpu_seconds, running, show
 from tests.bench.load import run
 from tests.bench.side_by_side import Report, Server
+from tests.bench.size import sized
 from tests.support.cluster.cluster import wait_for
 from tests.support.writing.remote_write import series, snappy, varint
 
@@ -185,8 +186,8 @@ def main() -> None:
     parser.add_argument("url", help="address of the Prometheus, on this machine")
     parser.add_argument("--pid", type=int, help="its process, to compare CPU time")
     parser.add_argument("--copies", type=int, default=1, help="replication factor of this database")
-    parser.add_argument("--series", type=int, default=10_000)
-    parser.add_argument("--rounds", type=int, default=15, help="how often each question counts")
+    parser.add_argument("--series", type=int, default=sized(10_000, 50))
+    parser.add_argument("--rounds", type=int, default=sized(15, 1), help="how often each question counts")
     arguments = parser.parse_args()
     address = urlsplit(arguments.url)
     if address.hostname not in ("127.0.0.1", "localhost") or not address.port:

@@ -28,13 +28,14 @@ django.setup()
 from ingest.distributor.batcher import PushWait, Write  # noqa: E402
 from ingest.distributor.ports import ReplicaSet  # noqa: E402
 from tests.bench.bench_end_to_end import Load, cpu_seconds, push, resampled_records, show  # noqa: E402
+from tests.bench.size import sized  # noqa: E402
 from tests.support.cluster.cluster import Cluster  # noqa: E402
 from tests.support.cluster.queue_redis import QueueRedis  # noqa: E402
 from tests.support.cluster.sharded_write_path import ShardedWritePath  # noqa: E402
 
 ZONES = ("zone-a", "zone-b", "zone-c")
 #: The zones that have their own Redis, by the total number of Redis servers.
-LAYOUTS = {1: (), 2: ZONES[:1], 4: ZONES}
+LAYOUTS = sized({1: (), 2: ZONES[:1], 4: ZONES}, {1: (), 2: ZONES[:1]})
 INGESTERS_A_ZONE = 16
 #: Pushes that one web process sends together.
 BATCH = 4
@@ -131,9 +132,11 @@ def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=("cluster", "ring"))
-    parser.add_argument("--seconds", type=float, default=5.0, help="length of each measurement of a cluster")
-    parser.add_argument("--turns", type=int, default=3)
-    parser.add_argument("--pushes", type=int, default=8000, help="for each layout of the large ring")
+    parser.add_argument(
+        "--seconds", type=float, default=sized(5.0, 0.3), help="length of each measurement of a cluster"
+    )
+    parser.add_argument("--turns", type=int, default=sized(3, 1))
+    parser.add_argument("--pushes", type=int, default=sized(8000, 40), help="for each layout of the large ring")
     arguments = parser.parse_args()
     if arguments.only != "ring":
         with tempfile.TemporaryDirectory(prefix="redises-") as folder:

@@ -24,12 +24,13 @@ from typing import Any
 from urllib.parse import urlencode
 
 from tests.bench.bench_end_to_end import show
+from tests.bench.size import sized
 from tests.integration.agent.receiver import PROGRAMS, environment
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 
-SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", "300"))
-COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "100"))
-COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, 20, 6
+SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", sized(300, 6)))
+COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(100, 1)))
+COMPARED_SECONDS, MIX_SECONDS, REQUESTS_PER_SECOND = SECONDS // 3, sized(20, 3), 6
 RELEASES = ("base", "equal", "slower", "queries")
 IS_CROWDED = "crowded" in sys.argv
 EQUAL_GOAL = ">= 95" if IS_CROWDED else ">= 99"

@@ -18,11 +18,12 @@ from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.states import WRITE, InstanceState
 from ring.core.tokens import RING_SIZE, random_tokens, token_for
+from tests.bench.size import sized
 from tests.support.ring.rings import without
 
-INSTANCES, TOKENS, KEYS, NOW_MS = 1000, 128, 10_000, 1_000_000
-TENANTS, SHARD_SIZE = 10_000, 6
-SERIES = 1_000_000
+INSTANCES, TOKENS, KEYS, NOW_MS = sized(1000, 90), 128, 10_000, 1_000_000
+TENANTS, SHARD_SIZE = sized(10_000, 100), 6
+SERIES = sized(1_000_000, 10_000)
 #: Upper bounds for the ring's work in a push and after a membership change.
 LOOKUP_GOAL_US, SHARDS_GOAL_SECONDS = 5, 2
 

@@ -24,6 +24,7 @@ from ring.core.desc import RingDesc
 from ring.core.states import InstanceState
 from ring.redis_store import LoadedRing, RedisRingStore
 from tests.bench.bench_ring import INSTANCES, make_ring, report
+from tests.bench.size import sized
 
 READERS = 3
 #: Ring changes when all instances start: each is written once when it registers and once when it has its tokens.
@@ -90,6 +91,7 @@ def sent_bytes(client: redis.Redis) -> int:
 
 def measure(name: str, client: redis.Redis, work: Callable[[int], object], rounds: int) -> None:
     """Report the cost per call of ``work`` on both sides, and the size of its response."""
+    rounds = sized(rounds, 2)
     work(0)
     server, sent, own = server_seconds(client), sent_bytes(client), time.process_time()
     for number in range(rounds):

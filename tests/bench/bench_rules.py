@@ -18,10 +18,11 @@ from typing import Any
 import yaml
 
 from tests.bench.bench_end_to_end import running, show
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster
 from tests.support.writing.remote_write import series, snappy
 
-METRICS, JOBS, PODS = 100, 10, 10
+METRICS, JOBS, PODS = sized(100, 10), 10, 10
 GROUP_RULES = 8
 #: A tenth of the groups' one-minute interval.
 GOAL = "<= 6"
@@ -116,8 +117,8 @@ def bench(cluster: Cluster, count: int, rounds: int) -> None:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="bench rules", description=__doc__)
-    parser.add_argument("--rules", type=int, nargs="+", default=[250, 2000])
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rules", type=int, nargs="+", default=sized([250, 2000], [16]))
+    parser.add_argument("--rounds", type=int, default=sized(3, 1))
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="phlareweb-bench-") as name, running(3, Path(name), 1) as cluster:
         cluster.wait_until_whole(3)

@@ -26,14 +26,15 @@ from ring.core.states import WRITE, InstanceState
 from ring.core.tokens import RING_SIZE, random_tokens
 from ring.core.topology import I32, U32
 from tests.bench.bench_ring import INSTANCES, NOW_MS, TOKENS, make_ring, report
+from tests.bench.size import sized
 from tests.support.ring.rings import with_instance, without
 
-TENANTS, SERIES, ZONES = 10_000, 1_000_000, 3
+TENANTS, SERIES, ZONES = sized((10_000, 1_000_000, 3), (200, 2000, 3))
 COPIES = 3
 WHOLE_RING_SHARE, LARGE_SHARE, SMALLEST, LARGE_MIN, LARGE_MAX = 0.005, 0.095, 3, 6, 60
 RULES = RingRules(COPIES, True, 60_000)
 #: Pushes of one web process that is 70 % busy: in total, and between two heartbeat polls.
-PUSHES, PUSHES_A_POLL = 40_000, 1_000
+PUSHES, PUSHES_A_POLL = sized(40_000, 2000), 1_000
 #: The share of instances with a new heartbeat at each poll: polls are 2 s apart, heartbeats 5 s.
 BEATEN_A_POLL = 0.4
 

@@ -17,6 +17,7 @@ from urllib.parse import urlencode
 
 import psutil
 
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.stored_blocks import OF_TENANTS, PROFILE_TYPE, put_hours
 
@@ -50,7 +51,7 @@ def cluster_with_blocks(**settings: str) -> Iterator[Cluster]:
         cluster.start()
         try:
             cluster.wait_until_whole(3)
-            put_hours(cluster, "large", 24)
+            put_hours(cluster, "large", sized(24, 2))
             put_hours(cluster, "small", 1)
             cluster.manage("catalogue", "rebuild")
             run_query(cluster, "small", 2)  # loads the kernels

@@ -24,10 +24,11 @@ from pathlib import Path
 
 import psutil
 
+from tests.bench.size import sized
 from tests.support.cluster.cluster import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "5"))
+ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(5, 1)))
 GOAL_SECONDS = 8.0
 READY = b"phlareweb is ready"
 

@@ -35,20 +35,21 @@ from ingest.storage.files.fs import directory_bytes
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.storage.merging import ulids
 
-DAYS, SERVICES, PODS = 30, 10, 10
+DAYS, SERVICES, PODS = sized((30, 10, 10), (30, 1, 2))
 #: Profiles per series and day. A profile every 15 s would be 5 760.
-DENSITIES = {"1x": 6, "4x": 24, "16x": 96}
+DENSITIES = sized({"1x": 6, "4x": 24, "16x": 96}, {"trial": 1})
 TYPES = (("process_cpu", "cpu", "nanoseconds"), ("wall", "wall", "nanoseconds"),
          ("memory", "alloc_space", "bytes"), ("mutex", "delay", "nanoseconds"))  # fmt: skip
 SAMPLES, STACKS = 100, 1500
 SHARE = STACKS // SAMPLES
 CPU, WALL = "process_cpu:cpu:nanoseconds:cpu:nanoseconds", "wall:wall:nanoseconds:wall:nanoseconds"
 TENANT = "anonymous"
-REPEATS = 15
+REPEATS = sized(15, 1)
 MIB = 1 << 20
 
 

@@ -10,13 +10,14 @@ from ingest.profiles.flamegraph.flamegraph import build_flamegraph, top_function
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
 from ingest.profiles.stacks.projection import project_by_name, prune
 from ingest.profiles.stacks.symbols import SymbolStore, merge_profiles
+from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 
 
 def _median_seconds(work: Callable[[], object], *, rounds: int, calls: int = 1) -> float:
     """Return the median over ``rounds`` of the time of one of ``calls`` calls; a first call is not counted."""
     work()
-    seconds = []
+    rounds, seconds = sized(rounds, 1), []
     for _ in range(rounds):
         start = time.perf_counter()
         for _ in range(calls):

@@ -37,9 +37,10 @@ from ingest.profiles.record.record import PushRecord, encode_record
 from ingest.storage.block.shipper import Meta
 from ingest.storage.files.bucket import LocalBucket
 from tests.bench.bench_head_block import cpu_push
+from tests.bench.size import sized
 
-TENANTS = (10, 1000, 5000)
-PUSHES = 10_000
+TENANTS = sized((10, 1000, 5000), (2, 10))
+PUSHES = sized(10_000, 20)
 #: A small service: 6 KB of names, 100 stacks with a value.
 NODES, SAMPLES = 300, 100
 MIB = 1 << 20

@@ -22,14 +22,15 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from phlareweb.web.bundling import bundled
 from phlareweb.web.static_files import BUNDLES
+from tests.bench.size import sized
 from tests.support.browser.flame.stage import graph, serving
 from tests.support.browser.ring_documents import ring_document
 from tests.support.cluster.cluster import Cluster
 from tests.support.ring.rings import random_ring, snapshot
 
 SCRIPTS = Path(__file__).resolve().parents[2] / "static" / "phlare"
-RUNS = 7
-MOVES = 120  # frames of panning and zooming
+RUNS = sized(7, 1)
+MOVES = sized(120, 3)  # frames of panning and zooming
 CHROMIUM = os.environ.get("PHLARE_CHROMIUM") or shutil.which("chromium") or shutil.which("chromium-browser")
 ARGUMENTS = ("--no-sandbox", "--disable-gpu", "--disable-background-networking", "--js-flags=--expose-gc")
 

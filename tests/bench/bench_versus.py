@@ -32,6 +32,7 @@ from tests.bench import hour
 from tests.bench.bench_end_to_end import Load, cpu_seconds, push, running, show
 from tests.bench.load import PROFILES, Connection
 from tests.bench.side_by_side import Server, formatted
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster, wait_for
 
 #: The time span of the profiles. It ends before now, because servers reject profiles from the future.
@@ -323,9 +324,13 @@ def parse_arguments() -> tuple[argparse.Namespace, list[ProfileServer]]:
     parser.add_argument("--data-dir", type=Path, action="append", default=[], help="its blocks, to compare their size")
     parser.add_argument("--copies", type=int, action="append", help="replicas of phlareweb; default: both 1 and 3")
     parser.add_argument("--web-workers", type=int, default=2, help="web processes of phlareweb")
-    parser.add_argument("--profiles", type=int, default=12_000, help="number of profiles to query; 0: no queries")
-    parser.add_argument("--seconds", type=float, default=3.0, help="length of a round of pushes; 0: none")
-    parser.add_argument("--rounds", type=int, default=7, help="rounds of pushes; queries have three times as many")
+    parser.add_argument(
+        "--profiles", type=int, default=sized(12_000, 200), help="number of profiles to query; 0: no queries"
+    )
+    parser.add_argument("--seconds", type=float, default=sized(3.0, 0.3), help="length of a round of pushes; 0: none")
+    parser.add_argument(
+        "--rounds", type=int, default=sized(7, 1), help="rounds of pushes; queries have three times as many"
+    )
     parser.add_argument("--connections", type=int, default=16)
     parser.add_argument("--profile", choices=PROFILES, default="go", help="what is pushed; python has sample labels")
     arguments = parser.parse_args()
@@ -347,7 +352,7 @@ def main() -> None:
     print(json.dumps({"name": "interpreter", "value": f"{sys.version}, {Path(sys.executable).resolve()}"}), flush=True)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="phlareweb-bench-")))
-        for replicas in sorted(set(arguments.copies or (1, 3))):
+        for replicas in sorted(set(arguments.copies or sized((1, 3), (1,)))):
             own = stack.enter_context(running(replicas, folder, arguments.web_workers))
             servers.append(
                 ProfileServer(

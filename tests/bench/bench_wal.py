@@ -1,4 +1,4 @@
-"""Speed of the write-ahead log: one JSON line per figure. ``python tests/bench/bench_wal.py [directory]``.
+"""Speed of the write-ahead log: one JSON line per figure. ``make bench ARGS="wal [directory]"``.
 
 The directory should be on the disk to be measured: on an in-memory file system, fsync costs nothing.
 """
@@ -14,14 +14,13 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[2]))
-
 from ingest.storage.wal.reader import replay
 from ingest.storage.wal.writer import WalWriter
+from tests.bench.size import sized
 
 RECORD_BYTES = 20_000
 BATCH_RECORDS = 100
-BATCHES = 150
+BATCHES = sized(150, 3)
 
 
 def report(name: str, value: float, unit: str, goal: str = "") -> None:
@@ -60,7 +59,7 @@ def measure_single(directory: Path) -> None:
         writer.append([(1, payload)])
         writer.sync()
 
-    times = sorted(milliseconds(once) for _ in range(400))
+    times = sorted(milliseconds(once) for _ in range(sized(400, 3)))
     writer.close()
     report("wal_append_1x20KB_and_sync_p50", statistics.median(times), "ms")
     report("wal_append_1x20KB_and_sync_p99", times[int(len(times) * 0.99)], "ms")

@@ -25,6 +25,7 @@ from ingest.profiles.call_types import CPU_TIME
 from tests.bench.bench_agent import uploader_of
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, gunicorn_command, send_requests
+from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster, clean_environment, free_port, wait_for
 from tests.support.cluster.memory import MIB
 
@@ -90,8 +91,8 @@ def measure(cluster: Cluster, folder: Path, workers: int, seconds: int, rate: in
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--workers", type=int, default=64)
-    parser.add_argument("--seconds", type=int, default=60)
+    parser.add_argument("--workers", type=int, default=sized(64, 2))
+    parser.add_argument("--seconds", type=int, default=sized(60, 1))
     parser.add_argument("--rate", type=int, default=40, help="requests per second, for all workers together")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch, running(1, Path(scratch, "data"), web_workers=2) as cluster:

@@ -21,6 +21,7 @@ import numpy as np
 from isal import igzip
 
 from ingest.api.proto import profile_pb2, push_pb2
+from tests.bench.size import sized
 from tests.support.cluster.cluster import free_port
 from tests.support.profiles.pprof_model import number
 
@@ -46,6 +47,7 @@ def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None
         threading.Thread(target=sink.serve_forever, daemon=True).start()
         command = [phlare, "run", "--url", f"http://127.0.0.1:{sink.server_port}", "--", *gunicorn_command(address)]
         environment = os.environ | {"TRACING": str(int(with_tracing)), "PHLARE_AGENT_SQL": "1"}
+        environment["PHLARE_AGENT_UPLOAD_SECONDS"] = str(sized(UPLOAD_SECONDS, 1))
         with subprocess.Popen(command, cwd=folder, env=environment) as server:
             try:
                 send_requests(address, seconds, _REQUESTS_PER_SECOND)

@@ -1,7 +1,4 @@
-"""Pushes continue while thousands of agents keep their connections open, and while large files are read.
-
-``make bench ARGS=large_files`` has the figures.
-"""
+"""Pushes continue while thousands of agents keep their connections open, and while large files are read."""
 
 from __future__ import annotations
 
@@ -59,17 +56,17 @@ def test_five_thousand_idle_agents_do_not_block_other_clients(cluster: Cluster, 
 
 def test_pushes_succeed_while_ten_large_files_are_read(cluster: Cluster) -> None:
     file = repetitive_file(FILE_BYTES)
-    with measured_impact(cluster) as found, ThreadPoolExecutor(FILES) as pool:
+    with measured_impact(cluster) as impact, ThreadPoolExecutor(FILES) as pool:
         uploads = [pool.submit(upload, cluster, file, number) for number in range(FILES)]
         wait_for(lambda: len(cluster.processes().get("file_reader", [])) == 2, 60, "two files are being read")
         with cluster.halted("file_reader"):
-            before = len(found.seconds)
-            wait_for(lambda: len(found.seconds) > before + 50, 60, "pushes succeed")
+            before = len(impact.statuses)
+            wait_for(lambda: len(impact.statuses) > before + 50, 60, "pushes succeed")
             assert not all(one.done() for one in uploads)
             assert len(cluster.pids("file_reader")) == 2, "the others wait"
         assert [one.result() for one in uploads] == [200] * FILES
-    assert found.statuses == {200}
-    assert found.most_bytes < WEB_BYTES
+    assert set(impact.statuses) == {200}
+    assert impact.most_bytes < WEB_BYTES
 
 
 def _send_requests(connections: list[socket.socket]) -> None:
