@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
 import grpc
@@ -47,20 +48,33 @@ def test_a_query_without_the_ingesters_it_needs_fails_in_every_protocol(cluster:
         profile_typeID=CPU, label_selector="{}", start=start, end=end
     ).SerializeToString()
     rest = urlencode({"query": CPU + "{}", "from": start, "until": end})
-    with cluster.halted("ingester-0", "ingester-1"):
-        for path in (f"/api/v1/flamegraph?{rest}", f"/api/v1/series?{rest}", f"/pyroscope/render?{rest}"):
-            status, body, headers = cluster.request("GET", path)
-            assert (status, json.loads(body)["code"]) == (503, "unavailable"), path
-            assert "retry-after" in {name.lower() for name in headers}
-            assert "no response within" in json.loads(body)["message"]
+
+    def by_rest(path: str) -> None:
+        status, body, headers = cluster.request("GET", f"{path}?{rest}")
+        assert (status, json.loads(body)["code"]) == (503, "unavailable"), path
+        assert "retry-after" in {name.lower() for name in headers}
+        assert "no response within" in json.loads(body)["message"]
+
+    def by_connect() -> None:
         status, body, _ = cluster.request("POST", STACKTRACES, message, {"Content-Type": "application/proto"})
         assert (status, json.loads(body)["code"]) == (503, "unavailable")
+
+    def by_grpc_web() -> None:
         framed = b"\0" + len(message).to_bytes(4, "big") + message
         status, body, _ = cluster.request("POST", STACKTRACES, framed, {"Content-Type": "application/grpc-web+proto"})
         assert (status, f"grpc-status: {UNAVAILABLE.value[0]}" in body.decode("latin-1").lower()) == (200, True)
+
+    def by_grpc() -> None:
         with grpc.insecure_channel(f"127.0.0.1:{cluster.grpc_port}") as channel, pytest.raises(grpc.RpcError) as failed:
             channel.unary_unary(STACKTRACES)(message, timeout=40)
         assert failed.value.code() is UNAVAILABLE
+
+    # Each query waits for its deadline, so they run at the same time.
+    with cluster.halted("ingester-0", "ingester-1"), ThreadPoolExecutor(6) as pool:
+        checks = [pool.submit(by_rest, path) for path in ("/api/v1/flamegraph", "/api/v1/series", "/pyroscope/render")]
+        checks += map(pool.submit, (by_connect, by_grpc_web, by_grpc))
+    for check in checks:
+        check.result()
 
 
 def test_a_query_that_does_not_need_the_hung_ingester_succeeds(cluster: Cluster) -> None:
