@@ -10,18 +10,18 @@ PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 # The JavaScript linter. Bun, which bundles the pages' scripts, downloads and runs it, so that no Node is needed.
 OXLINT := oxlint@1.99.0
-# Prefix of the test-alone command, such as sudo: network namespaces and small file systems need root.
+# Prefix of the stages that need root (for network namespaces, mounts and a change of user), such as sudo.
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers contract bench bench-ui soak model replay fuzz browser pythons cpython-tests wheels clean distclean
+.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers contract bench bench-ui soak model replay fuzz browser pythons cpython-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^[a-z%-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # Tests start hundreds of processes. Without a bytecode cache, each one would compile all modules again.
-test test-all test-external test-alone check lint kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
+test test-% check lint docs reference kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
 
 up: $(VENV)/runtime.stamp $(VENV)/native.stamp  ## Start everything on this machine, e.g. make up ARGS="--port 4041"
 	@exec $(BIN)/python manage.py up $(ARGS)
@@ -33,30 +33,24 @@ fix: $(VENV)/dev.stamp  ## Format the code and fix what the linter can
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
-# Tests without servers keep the cores busy, so more workers would not help.
-PER_CORE = -n $$(($$(nproc) + 1)) --dist loadgroup --no-loadscope-reorder
-WITHOUT_SERVERS := tests/unit tests/django tests/fuzz $(wildcard tests/test_*.py)
+# tests/ci/stages.py has the tests and the number of workers of each stage.
+STAGE = $(PYTEST) -n auto --dist loadgroup --no-loadscope-reorder --stage
 
 test: kernels  ## Run the unit and Django tests, and one real cluster from end to end; needs no other programs
 ifeq ($(ARGS),)
-	$(PYTEST) $(PER_CORE) -m "smoke or not (external or slow)" tests/integration/test_smoke.py $(WITHOUT_SERVERS)
+	$(STAGE)=unit
 else
-	$(PYTEST) $(SIDE_BY_SIDE) -m "not (bench or alone or collector or browser)" $(ARGS)
+	$(PYTEST) $(SIDE_BY_SIDE) -m "not (alone or collector or browser)" $(ARGS)
 endif
 
-# One run after the other, because servers under load do more work the longer a test takes.
+# One stage after the other, because servers under load do more work the longer a test takes.
 test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md lists the programs they need
-	@$(MAKE) --keep-going --jobs=1 test-external integration browser test-alone
+	@$(MAKE) --keep-going --jobs=1 $(addprefix test-,$(filter-out docs unit lint,$(shell $(BIN)/python -m tests.ci.plan all)))
 
-test-external: kernels  ## Run the unit and Django tests that are slow, or need other programs or the corpus
-	$(PYTEST) $(PER_CORE) -m "external or slow" $(or $(ARGS),$(WITHOUT_SERVERS))
+test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
+	$(if $(filter alone hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
 
-# The files with tests that need an idle machine. Collecting all other files would take longer than some of these tests.
-ALONE = $$(grep --recursive --files-with-matches --include='test_*.py' 'mark\.alone' $(1))
-
-# These tests mostly wait for timeouts, so four can run in parallel without disturbing each other.
-test-alone: kernels  ## Run the tests that need an idle machine: lost hosts, full disks, memory
-	$(AS_ROOT) $(PYTEST) -n 4 --dist loadgroup --no-loadscope-reorder -m alone $(or $(ARGS),$(call ALONE,tests/integration))
+test-profiler: pythons
 
 check: lint kernels  ## Run the quick checks: format, lint, types, settings, migrations, unit tests
 	$(PYTEST) -q -n logical --dist loadgroup tests/unit tests/test_architecture.py
@@ -80,7 +74,7 @@ reference: $(VENV)/dev.stamp  ## Write the reference pages of settings, limits a
 kernels: $(VENV)/dev.stamp
 	@$(BIN)/python manage.py compile_kernels
 
-integration: kernels  ## Run the tests that start real servers and workers
+integration: kernels  ## Run the tests of tests/integration that need no idle machine, whatever their stage
 	$(PYTEST) $(SIDE_BY_SIDE) -m "integration and not (alone or collector or smoke)" $(or $(ARGS),tests/integration)
 
 chaos: $(VENV)/dev.stamp  ## Inject every fault into a cluster under load, for longer than the tests do, and count losses
@@ -91,16 +85,15 @@ chaos-hosts: $(VENV)/dev.stamp  ## Cut, delay and unplug hosts for minutes; need
 	PHLARE_CHAOS_HOSTS=long $(PYTEST) -s tests/integration/hosts $(ARGS)
 
 browser: JOBS = 4
-browser: kernels  ## Run the tests that drive a real browser
+browser: kernels  ## Run the tests of tests/browser that need no idle machine, whatever their stage
 	$(PYTEST) $(SIDE_BY_SIDE) -m "browser and not alone" $(or $(ARGS),tests/browser)
-	$(if $(ARGS),,$(PYTEST) -m alone $(call ALONE,tests/browser))
 
 pictures: $(VENV)/dev.stamp  ## Take screenshots of all pages (light, dark, phone, desktop) into build/pictures, and the README's into docs/images
 	PICTURES=1 $(PYTEST) tests/browser/test_page_layout.py tests/browser/test_readme_pictures.py $(ARGS)
 	for name in endpoint explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
 
 collector: kernels  ## Build the OpenTelemetry Collector with Go and run it against real servers
-	$(PYTEST) -m collector tests/integration $(ARGS)
+	$(PYTEST) --stage=collector $(ARGS)
 
 profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make profilecli PROFILECLI=/path/of/the/program
 	@test -x "$(PROFILECLI)" || { echo "make: PROFILECLI=$(PROFILECLI) is no program" >&2; exit 1; }

@@ -1,11 +1,11 @@
 """Fixtures and hooks shared by all tests.
 
 With ``NO_SKIPS=1``, which CI sets, a skipped test fails. Tests of the external profiles in ``PHLARE_CORPUS_DIR`` are
-exempt, because those profiles are not in the repository.
+exempt, because those profiles are not in the repository. The summary lists them as not tested.
 
-``make test`` runs tests in parallel with pytest-xdist. Each file runs on one worker, so that its fixtures are created
-once. Files that share a cluster also run on one worker. Tests that measure or saturate the machine are marked
-``alone``, and ``make test-alone`` runs them with little else in parallel.
+``--stage=NAME`` selects the tests of a stage of CI; see :mod:`tests.ci.stages`. They run in parallel with pytest-xdist.
+Each file runs on one worker, so that its fixtures are created once. Files that share a cluster also run on one worker.
+Tests that measure or saturate the machine are marked ``alone``, and run with little else in parallel.
 """
 
 from __future__ import annotations
@@ -13,14 +13,16 @@ from __future__ import annotations
 import gc
 import os
 import signal
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.ci.stages import BY_NAME, ROOT, Stage, stage_of
+
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
-ROOT = Path(__file__).resolve().parents[1]
 #: Folders whose files all share one cluster.
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
 #: Cluster fixtures that files in any folder may share.
@@ -65,6 +67,33 @@ def cases_dir(corpus_dir: Path) -> Path:
     return folder
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--stage", choices=list(BY_NAME), help="run only the tests of this stage of CI")
+
+
+def _stage(config: pytest.Config) -> Stage | None:
+    return BY_NAME.get(config.getoption("stage"))
+
+
+def is_collected(path: Path, stage: Stage) -> bool:
+    return stage.may_have_tests_in(path.relative_to(ROOT).as_posix())
+
+
+def is_selected(item: pytest.Item, stage: Stage) -> bool:
+    return stage_of(item.nodeid.partition("::")[0], {marker.name for marker in item.iter_markers()}) is stage
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Skip the files of other stages. Importing them would take longer than some stages."""
+    stage = _stage(config)
+    return True if stage and not is_collected(collection_path, stage) else None
+
+
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
+    stage = _stage(config)
+    return stage and (stage.workers or len(os.sched_getaffinity(0)) + 1)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Disable garbage collection meanwhile. Collection creates a million long-lived objects, and scanning them takes a
@@ -94,8 +123,12 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.external)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Group the tests that must share a worker. Start slow tests first, so that all workers finish together."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Select the stage's tests, and group those that must share a worker. Start slow tests first, so that all workers
+    finish together.
+    """
+    if stage := _stage(config):
+        items[:] = [item for item in items if is_selected(item, stage)]
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     groups = {item: _group(item) for item in items}
@@ -123,12 +156,25 @@ def _has(item: pytest.Item, marker: str) -> bool:
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     """Turn a skip into a failure where nothing may be skipped."""
     report = yield
-    if (
-        NO_SKIPS
-        and report.skipped
-        and not hasattr(report, "wasxfail")
-        and "PHLARE_CORPUS_DIR" not in str(report.longrepr)
-    ):
+    if NO_SKIPS and report.skipped and not hasattr(report, "wasxfail") and not _lacks_corpus(report):
         report.outcome = "failed"
         report.longrepr = f"skipped, and NO_SKIPS forbids it: {report.longrepr}"
     return report
+
+
+def _lacks_corpus(report: pytest.TestReport) -> bool:
+    return "PHLARE_CORPUS_DIR" in str(report.longrepr)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """List the tests that lacked the corpus. ``.ci/run`` repeats the lines of ``NOT_TESTED_FILE`` at its end."""
+    if "PYTEST_XDIST_WORKER" in os.environ:
+        return
+    skipped = filter(_lacks_corpus, terminalreporter.stats.get("skipped", ()))
+    counts = Counter(report.nodeid.partition("::")[0] for report in skipped)
+    lines = [f"{file}: {count} skipped without PHLARE_CORPUS_DIR\n" for file, count in sorted(counts.items())]
+    for line in lines:
+        terminalreporter.write(f"NOT TESTED: {line}", yellow=True)
+    if path := os.environ.get("NOT_TESTED_FILE"):
+        with open(path, "a", encoding="utf-8") as file:
+            file.writelines(lines)

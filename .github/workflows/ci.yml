@@ -1,0 +1,71 @@
+# Runs each stage of .ci/run in a job of its own.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["*"]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.head_ref || github.run_id }}
+  cancel-in-progress: true
+
+jobs:
+  plan:
+    runs-on: ubuntu-24.04
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - id: list
+        shell: bash
+        env:
+          CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+          # Tags, nightly runs and manual runs have every stage.
+          WHICH: ${{ (github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'all' || '' }}
+        run: .ci/run --list ${WHICH:+"$WHICH"} | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
+
+  stage:
+    needs: plan
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.plan.outputs.stages) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: debian:12
+      # Tests create network namespaces and mount file systems.
+      options: --privileged --init
+    steps:
+      - name: Install what the actions need
+        run: |
+          apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git bzip2
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        if: matrix.stage == 'external' || matrix.stage == 'clients'
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.stage == 'profiler'
+        with:
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          # Compiled kernels and built clients. Each entry is keyed by its content.
+          path: ~/.cache/phlareweb-tests
+          key: ${{ matrix.stage }}-${{ github.sha }}
+          restore-keys: ${{ matrix.stage }}-
+      - run: .ci/run ${{ matrix.stage }}
