@@ -139,7 +139,6 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.register("label_sets", dataset(place, "label_sets", labelled))
     connection.execute(views.SENDERS.format(chosen=_chosen(wanted)))
     connection.execute(views.LABELLED_SERIES)
-    connection.execute(views.SERIES)
     stacks = parts
     if wanted.service is not None or wanted.profile_type is not None:
         parts = _matching(connection, parts)
@@ -151,8 +150,15 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.register("span_lists", dataset(place, "spans", [part for part in whole if part.block.has_span_file]))
     has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
-    profiles = views.LABELLED_PROFILES if labelled else views.PROFILES
-    connection.execute(profiles.format(rows=" UNION ALL ".join(rows).format(range=_in_range(wanted))))
+    all_rows = " UNION ALL ".join(rows).format(range=_in_range(wanted))
+    if labelled:
+        connection.execute(views.LABELLED_ROWS.format(rows=all_rows))
+        connection.execute(views.LABELLED_PROFILES)
+    else:
+        connection.execute(views.PROFILES.format(rows=all_rows))
+    with_sets = [part for part in parts if part.block.has_label_sets]
+    connection.register("rows_with_label_sets", dataset(place, "profiles", with_sets))
+    connection.execute(views.SERIES)
     connection.execute(views.SAMPLES)
     connection.execute(views.GAUGES)
     connection.execute(views.STACKS)

@@ -16,32 +16,48 @@ SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestam
 FROM ({rows}) p JOIN senders s USING (block, series_index)
 """
 
+#: The rows of the files if blocks have label sets, with the span and trace id of each sample.
+#:
+#: The views use ``list_select``, because each slice of a list costs DuckDB time in proportion to the whole list.
+LABELLED_ROWS: Final = """
+CREATE VIEW labelled_rows AS
+SELECT r.* EXCLUDE (span_ids, trace_ids),
+       coalesce(r.span_ids, list_transform(list_select(l.span_ids, span_indexes), lambda id: coalesce(id, 0)))
+           AS span_ids,
+       coalesce(r.trace_ids, list_transform(
+           list_select(l.trace_ids, span_indexes), lambda id: coalesce(id, unhex(repeat('0', 32))))) AS trace_ids
+FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
+"""
+
 #: Like ``PROFILES``, if blocks have label sets: each sample group is a profile. Its id is derived as in
-#: ``ingest.profiles.labels.sample_labels``.
+#: ``ingest.profiles.labels.sample_labels``. ``firsts`` has the position of each group's first sample. Groups are not
+#: empty.
 LABELLED_PROFILES: Final = """
 CREATE VIEW profiles AS
-WITH sized AS (
-    SELECT r.* EXCLUDE (span_ids, trace_ids), coalesce(label_set_sizes, [len("values")]) AS sizes,
-           coalesce(r.span_ids, list_transform(span_indexes, lambda i: coalesce(l.span_ids[i], 0))) AS span_ids,
-           coalesce(r.trace_ids, list_transform(
-               span_indexes, lambda i: coalesce(l.trace_ids[i], unhex(repeat('0', 32))))) AS trace_ids
-    FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
+WITH bounded AS (
+    SELECT *, list_where(
+        generate_series(1, list_sum(label_set_sizes)::BIGINT),
+        flatten(list_transform(label_set_sizes, lambda size: list_resize([true], size, false)))) AS firsts
+    FROM labelled_rows
 ),
-bounded AS (SELECT *, list_transform(sizes, lambda size, i: list_sum(sizes[:i])::BIGINT) AS ends FROM sized),
-grouped AS (
-    SELECT block, series_index, profile_id, time_ns, duration_ns, period,
-           unnest(coalesce(label_set_ids, [0])) AS label_set_id,
-           unnest(list_transform(ends, lambda last, i: stack_ids[last - sizes[i] + 1 : last])) AS stack_ids,
-           unnest(list_transform(ends, lambda last, i: "values"[last - sizes[i] + 1 : last])) AS "values",
-           unnest(list_transform(ends, lambda last, i: span_ids[last - sizes[i] + 1 : last])) AS span_ids,
-           unnest(list_transform(ends, lambda last, i: trace_ids[last - sizes[i] + 1 : last])) AS trace_ids
+numbered AS (
+    SELECT *, unnest(coalesce(label_set_ids, [0])) AS label_set_id, generate_subscripts(label_set_ids, 1) AS number
     FROM bounded
+),
+located AS (
+    SELECT *, coalesce(firsts[number], 1) AS first, coalesce(label_set_sizes[number], len("values")) AS size,
+           range(first, first + size) AS positions
+    FROM numbered
+),
+grouped AS (
+    SELECT block, series_index, label_set_id, profile_id, time_ns, duration_ns, period,
+           list_select(stack_ids, positions) AS stack_ids, list_select("values", positions) AS "values",
+           list_select(span_ids, positions) AS span_ids, list_select(trace_ids, positions) AS trace_ids
+    FROM located
 )
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
        p.duration_ns, p.period, list_sum(p."values")::BIGINT AS total_value,
-       xor(p.profile_id::BIT, unhex(printf('%032x', s.label_set_fingerprint % (1::UBIGINT << 48)))::BIT)::BLOB
-           AS profile_id,
-       p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
+       xor(p.profile_id::BIT, s.id_mask)::BLOB AS profile_id, p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
 FROM grouped p JOIN labelled_series s USING (block, series_index, label_set_id)
 """
 
@@ -61,6 +77,7 @@ SELECT r.* FROM shared_rows r SEMI JOIN (
 WHERE {range}
 """
 
+#: One row per stored series.
 SENDERS: Final = """
 CREATE VIEW senders AS
 SELECT b.tenant, b.level, f.*, split_part(f.profile_type, ':', 2) AS type
@@ -74,7 +91,7 @@ CREATE VIEW labelled_series AS
 SELECT s.tenant, block, s.series_index, xor(s.fingerprint, coalesce(l.fingerprint, 0)) AS fingerprint, s.profile_type,
        s.service_name, map_from_entries(list_sort(list_concat(map_entries(s.labels), map_entries(l.labels)))) AS labels,
        s.groups AS rows, s.min_time_ns, s.max_time_ns, s.type, label_set_id,
-       coalesce(l.fingerprint, 0) AS label_set_fingerprint
+       unhex(printf('%032x', coalesce(l.fingerprint, 0) % (1::UBIGINT << 48)))::BIT AS id_mask
 FROM (
     SELECT * EXCLUDE (label_set_ids, label_set_rows), unnest(coalesce(label_set_ids, [0])) AS label_set_id,
            unnest(coalesce(label_set_rows, [rows])) AS groups
@@ -82,7 +99,24 @@ FROM (
 ) s LEFT JOIN label_sets l USING (block, label_set_id)
 """
 
-SERIES: Final = "CREATE VIEW series AS SELECT * EXCLUDE (label_set_id, label_set_fingerprint) FROM labelled_series"
+#: One row per profile type and set of all labels, as if sample labels were stored as series. Each row has its own
+#: times and its own ``series_index``, which does not depend on the archive's filter.
+SERIES: Final = """
+CREATE VIEW series AS
+WITH indexes AS (
+    SELECT *, (row_number() OVER (PARTITION BY block ORDER BY series_index, label_set_id) - 1)::UINTEGER AS own_index
+    FROM (SELECT block, series_index, unnest(coalesce(label_set_ids, [0])) AS label_set_id FROM series_file)
+),
+times AS (
+    SELECT block, series_index, label_set_id, min(time_ns) AS first_ns, max(time_ns) AS last_ns
+    FROM (SELECT block, series_index, time_ns, unnest(label_set_ids) AS label_set_id FROM rows_with_label_sets)
+    GROUP BY ALL
+)
+SELECT tenant, block, own_index AS series_index, fingerprint, profile_type, service_name, labels, rows,
+       coalesce(first_ns, min_time_ns) AS min_time_ns, coalesce(last_ns, max_time_ns) AS max_time_ns, type
+FROM labelled_series JOIN indexes USING (block, series_index, label_set_id)
+     LEFT JOIN times USING (block, series_index, label_set_id)
+"""
 
 #: One row per gauge profile, with the duration for which its value applies, in nanoseconds. This reimplements
 #: ``ingest.profiles.gauges`` in SQL, because archives are read without NumPy. A test compares the two.

@@ -253,7 +253,9 @@ def test_sql_views_show_each_group_as_a_profile(blocks, tmp_path):
     for folder, query in (
         (tmp_path, "SELECT labels::TEXT, time_ns, duration_ns, total_value FROM profiles"),
         (tmp_path, "SELECT labels, time, functions, value, span_id, trace_id FROM samples NATURAL JOIN stacks"),
-        (new, "SELECT labels, rows FROM series"),
+        (new, "SELECT labels, rows, min_time_ns, max_time_ns FROM series"),
+        (new, "SELECT series_index FROM series"),
+        (new, "SELECT labels, time, list_sort(p.values), len(stack_ids) FROM profiles p"),
     ):
         with phlareweb.open(old) as before, phlareweb.open(folder) as after:
             assert after.sql(f"{query} ORDER BY ALL").fetchall() == before.sql(f"{query} ORDER BY ALL").fetchall()
