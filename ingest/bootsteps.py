@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from functools import cache
 from typing import Any
 
@@ -24,6 +25,7 @@ from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.jit.warm_up import warm_up_core_once
+from ingest.storage.files.errors import NewerFormatError
 from ingest.wiring import operations, periodic, processes, queues, rules
 
 log = structlog.get_logger(__name__)
@@ -82,7 +84,11 @@ class IngesterStep(bootsteps.StartStopStep):
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
         self._process = operations.ingester_process()
         self._pushes = operations.push_queues()
-        self._process.start(prepare=warm_up_core_once, settle=processes.freeze_loaded_objects)
+        try:
+            self._process.start(prepare=warm_up_core_once, settle=processes.freeze_loaded_objects)
+        except NewerFormatError as error:
+            log.critical("newer_format", error=str(error))
+            sys.exit(1)
         self._tasks = operations.task_queue(parent.app.tasks)
         for queue in (*self._pushes, self._tasks):
             queue.start()

@@ -16,6 +16,7 @@ from celery.signals import setup_logging
 from django.conf import settings
 from django.utils.module_loading import import_string
 
+from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.config.checks import reject_bad_environment
 
@@ -42,6 +43,7 @@ def _leave_logging_alone(**_kwargs: Any) -> None:
 if settings.ROLE:
     reject_bad_environment(settings.PHLARE_ENVIRONMENT)
     reject_old_server(settings.REDIS_URL)
+    reject_newer_database()
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
     import_string("phlareweb.probes.role_checks.install")()  # imported lazily, because it loads an HTTP server
 if settings.ROLE == "ingester":

@@ -9,6 +9,7 @@ from django.core.wsgi import get_wsgi_application
 from django.urls import is_valid_path
 from django.utils.module_loading import import_string
 
+from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from ingest.jit import compilation
 from phlareweb.config.checks import reject_bad_environment, warn_of_open_ports
@@ -24,6 +25,7 @@ if settings.ROLE == "web":
 reject_bad_environment(settings.PHLARE_ENVIRONMENT)
 if settings.ROLE == "web":
     reject_old_server(settings.REDIS_URL)
+    reject_newer_database()
 rarely_collect()
 _site = get_wsgi_application()
 # Imported lazily, because these modules need the Django apps that the line above sets up.

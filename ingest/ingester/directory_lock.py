@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from ingest.storage.files.errors import StorageError
@@ -19,15 +20,15 @@ class DirectoryInUseError(StorageError):
 
 
 class DirectoryLock:
-    """An ``flock`` on the file named ``lock``. The kernel releases the lock even if the process crashes.
+    """An ``flock`` on a file in the directory. The kernel releases the lock even if the process crashes.
 
     The file is never removed, because one process could then hold a lock on the removed file while another process
     locks a new file of the same name. The file contains the process id of the last holder, which is used only in error
     messages.
     """
 
-    def __init__(self, directory: Path) -> None:
-        self._path = directory / LOCK_NAME
+    def __init__(self, directory: Path, name: str = LOCK_NAME) -> None:
+        self._path = directory / name
         self._fd: int | None = None
 
     def acquire(self) -> None:
@@ -45,8 +46,9 @@ class DirectoryLock:
                 f"{self._path.parent} is in use by process {holder}: two ingesters cannot share a data directory. "
                 "Give each its own PHLARE_INSTANCE_ID, or its own PHLARE_DATA_DIR."
             ) from error
-        os.ftruncate(fd, 0)
-        os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
+        with suppress(OSError):  # the disk may be full
+            os.ftruncate(fd, 0)
+            os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
         self._fd = fd
 
     def release(self) -> None:

@@ -13,10 +13,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from ingest.storage.block.meta import META_FILE
+from ingest.storage.block.meta import META_FILE, is_of_later_release
 from ingest.storage.block.reader import Block
 from ingest.storage.block.sample_cache import SampleCache
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import NewerFormatError, StorageError
 from ingest.storage.files.fs import (
     directory_bytes,
     escape_component,
@@ -63,7 +63,7 @@ class LocalBlocks:
         """Open every complete block, and quarantine damaged blocks. Return one message per damaged block.
 
         Removes what a crash left behind: partly written or deleted blocks, and empty tenant folders. Unrelated entries
-        such as ``lost+found`` are ignored.
+        such as ``lost+found`` are ignored. Raises NewerFormatError for a block that only a later release can upload.
         """
         damaged: list[str] = []
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -76,6 +76,8 @@ class LocalBlocks:
                 try:
                     self.add(path)
                 except StorageError as error:
+                    if _needs_later_release(path):
+                        raise NewerFormatError(f"The block {path} has an unknown version") from error
                     damaged.append(f"{path.name}: {error}")
                     _quarantine(path)
             with suppress(OSError):
@@ -184,6 +186,14 @@ def _is_of_a_tenant(path: Path) -> bool:
     except ValueError:
         return False
     return path.is_dir()
+
+
+def _needs_later_release(path: Path) -> bool:
+    """Return whether a block that cannot be opened is intact, and is the only copy of its data."""
+    try:
+        return _uploaded_at(path) is None and is_of_later_release((path / META_FILE).read_bytes())
+    except OSError:
+        return False
 
 
 def _quarantine(path: Path) -> None:

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 
 from ingest.ingester.heads import AnyHead
 from ingest.ingester.marks import HeadMark, decode_mark
-from ingest.profiles.record.record import iter_records
+from ingest.profiles.record.record import UnknownRecordError, iter_records
 from ingest.profiles.record.record_columns import RecordError
 from ingest.profiles.stacks.intern_table import SymbolStoreFullError
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import NewerFormatError, StorageError
 from ingest.storage.head.states import HeadState
 from ingest.storage.metrics.record import decode_any
 from ingest.storage.wal.format import RecordKind
@@ -74,7 +74,11 @@ class Replayer:
         self.result = ReplayResult()
 
     def feed(self, records: Iterable[WalRecord]) -> ReplayResult:
-        """Apply the records in order and return the result."""
+        """Apply the records in order and return the result.
+
+        Raises NewerFormatError for a record of an unknown kind or version. Its checksum is valid, so a later release
+        has acknowledged it, and continuing would delete it with its segment.
+        """
         for record in records:
             match record.kind:
                 case RecordKind.PUSH:
@@ -85,6 +89,8 @@ class Replayer:
                     self._skip(decode_mark(record.data), record.segment)
                 case RecordKind.HEAD_SEALED:
                     self._seal(decode_mark(record.data), record.segment)
+                case kind:
+                    raise NewerFormatError(f"WAL segment {record.segment} has a record of the unknown kind {kind}")
         return self.result
 
     def _tenant(self, tenant: str) -> TenantHeads:
@@ -128,6 +134,10 @@ class Replayer:
         try:
             for view in iter_records(record.data):
                 self._append(view, record.segment)
+        except UnknownRecordError as error:
+            raise NewerFormatError(
+                f"WAL segment {record.segment} has a record of an unknown format: {error}"
+            ) from error
         except RecordError:
             self.result.unreadable += 1
 

@@ -13,7 +13,7 @@ from enum import StrEnum
 import structlog
 
 from ingest.ingester.committer import AddressedAck, Committer, WriteMessage
-from ingest.ingester.directory_lock import DirectoryLock
+from ingest.ingester.ingester_lock import IngesterLock
 from ingest.ingester.maintenance import BlockRegister, Maintenance, MaintenanceConfig
 from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
@@ -96,7 +96,7 @@ class Ingester:
     def __init__(
         self,
         instance: str,
-        lock: DirectoryLock,
+        lock: IngesterLock,
         store: IngesterStore,
         bucket: Bucket,
         register: BlockRegister,
@@ -108,6 +108,7 @@ class Ingester:
         self.instance = instance
         self._lock_of_directory = lock
         self._store = store
+        self._is_open = False
         self._on_commit = on_commit
         self._committer = Committer(instance, store, self._committed, on_crash)
         self.maintenance = Maintenance(store, self._committer, bucket, register, maintenance, on_shipped)
@@ -130,14 +131,19 @@ class Ingester:
     def lock(self) -> None:
         """Lock the data directory until ``close`` is called. This method must be called before all other methods.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory,
+        and :class:`ingest.storage.files.errors.NewerFormatError` if the directory needs a later release.
         """
         self._lock_of_directory.acquire()
 
     def open(self) -> StoreOpenResult:
-        """Replay the WALs, logging progress every few seconds. Blocks until the store is restored."""
+        """Replay the WALs, logging progress every few seconds. Blocks until the store is restored.
+
+        Raises NewerFormatError if a later release wrote a record or a block.
+        """
         self._replay_started = self._last_progress = time.monotonic()
         opened = self._store.open(self._progress)
+        self._is_open = True
         for head_log in (opened.wal, opened.wbl, opened.metrics):
             log.info(
                 "log_replayed",
@@ -145,6 +151,7 @@ class Ingester:
                 seconds=round(time.monotonic() - self._replay_started, 3),
                 records=head_log.replayed.records,
                 skipped=head_log.replayed.skipped,
+                unreadable=head_log.replayed.unreadable,
                 payload_bytes=head_log.log.payload_bytes,
             )
             for damage in head_log.log.damages:
@@ -210,7 +217,7 @@ class Ingester:
         self._readers.shutdown(wait=True)
         self._committer.drain()
         self._store.close()
-        self._lock_of_directory.release()
+        self._lock_of_directory.release(is_uploaded=self._is_open and not self._store.has_unshipped())
 
     def status(self) -> IngesterStatus:
         """Return the state of the ingester and the size of its data."""

@@ -29,6 +29,9 @@ class StorageFormatRecord(models.Model):
 
     name = models.CharField(max_length=32, primary_key=True)
     from_ns = models.BigIntegerField(help_text="Profiles with this timestamp or a later one use the format.")
+    oldest_version = models.CharField(
+        max_length=32, db_default="0.9.0", help_text="Earlier releases stop instead of using the database."
+    )
 
     def __str__(self) -> str:
         return f"format {self.name}"

@@ -112,7 +112,7 @@ def _flush_stopped() -> None:
     """Replay and upload the data that stopped ingesters left in the data directory, as they would do on startup."""
     directories = {
         unescape_component(lock.parent.name) or lock.parent.name: lock.parent
-        for lock in settings.DATA_DIR.glob("ingesters/*/lock")
+        for lock in settings.DATA_DIR.glob("ingesters/*/*lock")
     }
     ring = _load_ring()
     if ring is None and not (settings.REDIS_IS_EMBEDDED or _up_lock().exists()):

@@ -24,6 +24,7 @@ from ulid import ULID
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
+from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
@@ -52,7 +53,7 @@ from ingest.distributor.ports import Publisher
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
-from ingest.ingester.directory_lock import DirectoryLock
+from ingest.ingester.ingester_lock import IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
@@ -407,7 +408,7 @@ def build_ingester(instance: str, directory: Path) -> Ingester:
     store.on_samples = get_write_times().note
     return Ingester(
         instance,
-        DirectoryLock(directory),
+        IngesterLock(directory, settings.VERSION, is_guard_enabled),
         store,
         bucket=upload_bucket(),
         register=get_catalogue(),

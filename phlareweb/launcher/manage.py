@@ -26,6 +26,8 @@ ON_DATA = frozenset(
 )  # fmt: skip
 #: Commands that use the recorded settings of their data directory, but never select a running server.
 _ON_NAMED_DATA = frozenset({"migrate", "restore"})
+#: Commands that still run if the database needs a later release, because they are the way back.
+_ON_ANY_VERSION = frozenset({"dbshell", "restore"})
 #: Options that only print information about a command.
 _INFO_OPTIONS = frozenset({"-h", "--help", "--version"})
 
@@ -48,6 +50,8 @@ def run(argv: Sequence[str]) -> None:
             _share_settings(chosen)
     if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
         _load_recorded_settings()
+        if argv[1] not in _ON_ANY_VERSION:
+            import_module("ingest.adapters.db.database_version").reject_newer_database()
     # Announce compilation before Django loads, so that a web process that starts concurrently does not compile too.
     is_compiler = argv[1:2] == ["compile_kernels"]
     with import_module("ingest.jit.compilation").announced() if is_compiler else nullcontext():

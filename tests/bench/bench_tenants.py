@@ -27,7 +27,7 @@ from ulid import ULID
 
 from ingest.config import IngestConfig
 from ingest.ingester.committer import WriteMessage
-from ingest.ingester.directory_lock import DirectoryLock
+from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
@@ -84,7 +84,8 @@ def ingester_in(directory: Path, catalogue: Catalogue) -> Ingester:
         config.leave_timeout_seconds,
     )  # fmt: skip
     return Ingester(
-        "ingester-0", DirectoryLock(directory / "ingester"), store, LocalBucket(directory / "bucket"),
+        "ingester-0", IngesterLock(directory / "ingester", OLDEST_VERSION, bool), store,
+        LocalBucket(directory / "bucket"),
         catalogue, timing, lambda codes: None, lambda shipped: None, lambda error: os._exit(70),
     )  # fmt: skip
 

@@ -96,6 +96,10 @@ _NO_TRACES = no_traces()
 _ENCODED = attrgetter("encoded")
 
 
+class UnknownRecordError(RecordError):
+    """A record has a magic, a version or flags that this release does not know."""
+
+
 class PackedPush(NamedTuple):
     """A push record in the form that an ingester's in-memory head consumes: packed columns, without an object per
     group.
@@ -297,7 +301,7 @@ def _record_bytes(data: memoryview) -> int:
         raise RecordError(f"the data has {len(data)} bytes, which is too short for a record header")
     magic, version, flags, stored_bytes = _START.unpack_from(data)
     if magic not in (PUSH_MAGIC, STACK_PROFILE_MAGIC, SAMPLES_MAGIC):
-        raise RecordError(f"magic is {magic!r}")
+        raise UnknownRecordError(f"magic is {magic!r}")
     known = version == VERSION or (magic, version) in (
         (PUSH_MAGIC, TRACES_VERSION),
         (PUSH_MAGIC, LABEL_SETS_VERSION),
@@ -305,7 +309,7 @@ def _record_bytes(data: memoryview) -> int:
         (SAMPLES_MAGIC, HISTOGRAMS_VERSION),
     )
     if not known or flags not in (0, _FLAG_ZSTD):
-        raise RecordError(f"version {version} with flags {flags} is not known")
+        raise UnknownRecordError(f"version {version} with flags {flags} is not known")
     size = HEADER_BYTES + int(stored_bytes) + -int(stored_bytes) % 8
     if size > len(data):
         raise RecordError(f"the data is cut off: only {len(data)} bytes of a record of {size} bytes are present")

@@ -168,6 +168,15 @@ def metrics_folder(tenant: str) -> str:
     return f"{escape_component(tenant)}/metrics"
 
 
+def is_of_later_release(data: bytes) -> bool:
+    """Return whether a ``meta.json`` is intact, but has a version that this release does not know."""
+    try:
+        body = _parse(data, "")
+    except BlockDamagedError:
+        return False
+    return body.get("version") not in _VERSIONS and body.pop("xxh64", None) == _checksum(body)
+
+
 def _parse(data: bytes, block: str) -> dict[str, Any]:
     try:
         body = json.loads(data)

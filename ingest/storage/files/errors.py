@@ -10,6 +10,7 @@
     │   ├── ObjectNotFoundError  no object has this key
     │   ├── AccessDeniedError    the credentials lack permission (S3 may also report a missing object this way)
     │   └── InvalidKeyError      the key could escape its prefix
+    ├── NewerFormatError         a later release wrote the data: the process must stop and leave it alone
     └── BlockIncompleteError     the files of a local block do not match its meta.json
 
 Corruption in the WAL does not raise: it is reported as a value, and reading continues.
@@ -69,6 +70,16 @@ class InvalidKeyError(BucketError):
     def __init__(self, key: str) -> None:
         super().__init__(f"invalid object key: {key!r}", transient=False)
         self.key = key
+
+
+class NewerFormatError(StorageError):
+    """The data is intact, but only a later release can read it."""
+
+    def __init__(self, finding: str) -> None:
+        super().__init__(
+            f"{finding}. Nothing was deleted. Start the release that last ran here, or a later one. To downgrade, "
+            "restore a backup from before the upgrade into an empty data directory and database."
+        )
 
 
 class BlockIncompleteError(StorageError):

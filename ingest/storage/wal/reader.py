@@ -2,7 +2,7 @@
 
 Corruption never stops a replay. A range that fails verification is reported with its offset and length and copied to
 ``quarantine/``, and reading continues at the next valid record header. An invalid tail of the newest segment is the
-normal result of a crash, and is truncated.
+normal result of a crash, and is truncated. A segment of an unknown version is not corrupt, and stops the replay.
 
 Memory use is at most one read window plus one record, regardless of segment size. Segments are read rather than
 memory-mapped: a bad sector in a mapping kills the process with SIGBUS, while a failed read can be reported and skipped.
@@ -18,6 +18,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
+from ingest.storage.files.errors import NewerFormatError
 from ingest.storage.files.fs import DISK, Files, directory_bytes, write_file_durably
 from ingest.storage.wal.format import (
     FORMAT_VERSION,
@@ -52,7 +53,6 @@ class Damage(StrEnum):
     """Kind of damage in a range of a segment."""
 
     SEGMENT_HEADER = "segment header damaged"
-    UNKNOWN_VERSION = "the segment has an unknown version"
     RECORD_HEADER = "record header damaged"
     PAYLOAD = "payload damaged"
     REPEATED = "record repeated"
@@ -177,7 +177,7 @@ class Replay:
         worthless = damage.what in (Damage.ZEROS, Damage.REPEATED) or (damage.what is Damage.TORN and at_end)
         if not worthless:
             damage = replace(damage, quarantined=self._copy(damage, segment))
-        is_newest = damage.segment == self._numbers[-1] and damage.what is not Damage.UNKNOWN_VERSION
+        is_newest = damage.segment == self._numbers[-1]
         if at_end and is_newest and (worthless or damage.quarantined is not None):
             # If truncation fails, the tail can stay: it has been reported, and this segment is never appended to.
             with suppress(OSError):
@@ -218,7 +218,7 @@ def replay(
 
     With ``repair``, a corrupt tail is truncated and corrupt ranges are copied to ``quarantine`` (by default a
     subdirectory). Never repair a WAL that is being written. Without ``repair``, nothing on disk changes. Raises OSError
-    if a segment cannot be opened.
+    if a segment cannot be opened, and NewerFormatError if it has an unknown version.
     """
     return Replay(directory, from_segment, up_to, repair, quarantine, quarantine_bytes, files)
 
@@ -245,8 +245,7 @@ class _Segment:
         if self.size:  # a crash before the first write leaves an empty file, which is not corruption
             header = decode_segment_header(self.view(0, min(SEGMENT_HEADER_BYTES, self.size)))
             if header is not None and header.version != FORMAT_VERSION:
-                yield WalDamage(self._number, 0, self.size, Damage.UNKNOWN_VERSION)
-                return
+                raise NewerFormatError(f"WAL segment {self._number} has the unknown version {header.version}")
             if header is not None:
                 self._salt = header.salt
                 offset = SEGMENT_HEADER_BYTES

@@ -1,21 +1,24 @@
-"""``manage.py migrate``, modified to ignore changed help texts and to recover an empty or outdated database from the
-bucket.
+"""``manage.py migrate``, modified to survive a kill, to ignore changed help texts, and to recover an empty or outdated
+database from the bucket.
 """
 
 from __future__ import annotations
 
 import sys
+from contextlib import ExitStack, nullcontext
 from importlib import import_module
 from typing import Any
 
 from django.core.management.base import CommandParser
 from django.core.management.commands import migrate
 from django.db import DatabaseError, connection
+from django.db.migrations import Migration
 
 from ingest.adapters.catalogue import identity_records, storage_format
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.models import StorageFormatRecord
 from ingest.storage.files.errors import StorageError
+from phlareweb.management.atomic_migrations import record_interrupted_migrations, schema_transaction
 from phlareweb.management.schema_changes import SchemaChanges
 
 
@@ -35,14 +38,26 @@ class Command(migrate.Command):
     def handle(self, *args: Any, **options: Any) -> None:
         """Migrate. A new database uses the current storage formats at once, and any other only on request."""
         is_new = not any(name.startswith("ingest_") for name in connection.introspection.table_names())
-        super().handle(*args, **options)
         is_dry_run = options["plan"] or options["check_unapplied"]
-        if is_dry_run or StorageFormatRecord._meta.db_table not in connection.introspection.table_names():
-            return
-        if is_new or options["finish_upgrade"]:
-            storage_format.enable_label_sets(has_profiles=not is_new)
-        elif options["verbosity"] and storage_format.label_sets_from_ns() is None:
-            self.stdout.write("Once all processes run this version, run `phlareweb migrate --finish-upgrade`.")
+        if not (is_new or is_dry_run):
+            record_interrupted_migrations()
+        # A new database is created in one transaction, so that it is still new after a kill.
+        with schema_transaction() if is_new else nullcontext(), ExitStack() as self._transaction:
+            super().handle(*args, **options)
+            if is_dry_run or not _has_format_table():
+                return
+            if is_new or options["finish_upgrade"]:
+                storage_format.finish_upgrade(has_profiles=not is_new)
+            elif options["verbosity"] and not storage_format.is_upgrade_finished():
+                self.stdout.write("Once all processes run this version, run `phlareweb migrate --finish-upgrade`.")
+
+    def migration_progress_callback(self, action: str, migration: Migration | None = None, fake: bool = False) -> None:
+        """Apply and record each migration in one transaction."""
+        if action in ("apply_start", "unapply_start") and migration is not None and migration.atomic:
+            self._transaction.enter_context(schema_transaction())
+        elif action in ("apply_success", "unapply_success"):
+            self._transaction.close()
+        super().migration_progress_callback(action, migration, fake)
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Migrate, then compare the database with the bucket, so that no query uses a stale catalogue.
@@ -87,3 +102,12 @@ class Command(migrate.Command):
         self.stdout.write("The catalogue and the deletions were recovered from the bucket.")
         if incident is not None:
             self.stderr.write(f"{incident.message} {incident.advice}")
+
+
+def _has_format_table() -> bool:
+    """Return whether the table of storage formats has all its columns. It does not after a partial migration."""
+    table = StorageFormatRecord._meta
+    if table.db_table not in connection.introspection.table_names():
+        return False
+    with connection.cursor() as cursor:
+        return len(connection.introspection.get_table_description(cursor, table.db_table)) >= len(table.fields)

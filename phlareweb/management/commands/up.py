@@ -24,12 +24,14 @@ from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
 from ingest.adapters.catalogue.identity_records import read_pairing
-from ingest.adapters.catalogue.storage_format import label_sets_from_ns
+from ingest.adapters.catalogue.storage_format import is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.database_version import reject_newer_database
+from ingest.ingester.ingester_lock import check_directory
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import NewerFormatError, StorageError
 from phlareweb.config.checks import TAG, open_to_others
 from phlareweb.config.logs import logging_config
 from phlareweb.host import server_settings
@@ -104,6 +106,7 @@ class Command(BaseCommand):
             raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `phlareweb restore` again.")
         if (why := _why_database_is_damaged()) is not None:
             raise CommandError(why)
+        _reject_newer_data()
         options = _options(arguments)
         exposed = open_to_others(options.bind, settings.ACCESS_ENABLED)
         # The system check has already warned about ``settings.BIND``.
@@ -243,6 +246,16 @@ def _why_database_is_damaged() -> str | None:
     )
 
 
+def _reject_newer_data() -> None:
+    """Exit if the database or an ingester's directory needs a later release. Each process would also find out."""
+    reject_newer_database()
+    try:
+        for directory in settings.DATA_DIR.glob("ingesters/*/"):
+            check_directory(directory, settings.VERSION)
+    except NewerFormatError as error:
+        raise CommandError(str(error)) from error
+
+
 def _must_migrate() -> bool:
     """Return whether ``migrate`` must run.
 
@@ -254,7 +267,7 @@ def _must_migrate() -> bool:
         executor = MigrationExecutor(connection)
         if executor.migration_plan(executor.loader.graph.leaf_nodes()):
             return True
-        if settings.REDIS_IS_EMBEDDED and label_sets_from_ns() is None:  # an unfinished upgrade
+        if settings.REDIS_IS_EMBEDDED and not is_upgrade_finished():
             return True
         return not settings.S3_BUCKET and read_pairing(blocks_bucket()).is_behind
     except (DatabaseError, StorageError):

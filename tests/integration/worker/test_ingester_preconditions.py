@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from ingest.storage.wal.writer import WalWriter
 from tests.integration.worker.conftest import Machine
 from tests.support.cluster.cluster import wait_for
 
@@ -39,3 +40,16 @@ def test_a_second_ingester_on_the_same_data_is_rejected_until_the_first_is_kille
     first.process.wait()
     third = machine.start("-P", "solo")
     wait_for(third.serves, 120, "an ingester serves after the kill")
+
+
+def test_an_ingester_stops_at_a_record_of_a_later_release(machine: Machine) -> None:
+    wal = machine.folder / "data" / "ingesters" / "ingester-0" / "wal"
+    writer = WalWriter(wal, 1 << 20)
+    writer.append([(200, b"acknowledged")])
+    writer.close()
+    worker = machine.start("-P", "solo")
+    assert worker.end() == 1
+    [event] = [event for event in worker.events() if event["event"] == "newer_format"]
+    assert "unknown kind 200. Nothing was deleted. Start the release" in str(event["error"])
+    assert b"acknowledged" in (wal / "00000001.wal").read_bytes()
+    assert (wal.parent / "lock" / "README").exists(), "releases up to 0.9.0 are stopped too"

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ingest.ingester.committer import WriteMessage
-from ingest.ingester.directory_lock import DirectoryLock
+from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
@@ -49,7 +49,7 @@ def main(directory: Path) -> None:
     )
     ingester = Ingester(
         "ingester-1",
-        DirectoryLock(directory),
+        IngesterLock(directory, OLDEST_VERSION, lambda: True),
         store,
         MemoryBucket(),
         NullCatalogue(),

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.ingester.block_work import THREADS
 from ingest.ingester.committer import WriteMessage
-from ingest.ingester.directory_lock import DirectoryLock
+from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.query_executor.messages import PartSelection, ReadOp, ReadRequest
@@ -42,7 +42,7 @@ class Scene:
         self.store = Ingesters(directory).open()
         self.ingester = Ingester(
             "ingester-1",
-            DirectoryLock(directory),
+            IngesterLock(directory, OLDEST_VERSION, lambda: True),
             self.store,
             MemoryBucket(),
             self.catalogue,

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from ingest.storage.files.errors import NewerFormatError
 from ingest.storage.wal.format import (
     FORMAT_VERSION,
     RECORD_HEADER_BYTES,
@@ -183,12 +184,6 @@ TABLE = [
         ALL - {0},
         [Damage.SEGMENT_HEADER],
         id="a damaged header and a damaged first record are one range",
-    ),
-    pytest.param(
-        header(with_version(FORMAT_VERSION + 1)),
-        set(),
-        [Damage.UNKNOWN_VERSION],
-        id="a later version is not guessed at",
     ),
 ]
 
@@ -370,13 +365,15 @@ def test_a_failed_repair_does_not_stop_the_replay(tmp_path: Path, method: str) -
     assert not damage.truncated
 
 
-def test_an_unknown_version_is_kept_whole_even_as_the_newest_segment(tmp_path: Path) -> None:
+def test_an_unknown_version_stops_the_replay_and_is_left_unchanged(tmp_path: Path) -> None:
     write_log(tmp_path)
     path = segment_path(tmp_path)
-    newer = with_version(9)(encode_segment_header(b"8 random")) + path.read_bytes()[SEGMENT_HEADER_BYTES:]
+    newer = (
+        with_version(FORMAT_VERSION + 1)(encode_segment_header(b"8 random")) + path.read_bytes()[SEGMENT_HEADER_BYTES:]
+    )
     path.write_bytes(newer)
-    _, (damage,) = read_all(tmp_path)
-    assert (damage.what, damage.truncated) == (Damage.UNKNOWN_VERSION, False)
+    with pytest.raises(NewerFormatError, match="segment 1 has the unknown version 2"):
+        read_all(tmp_path)
     assert path.read_bytes() == newer
 
 

@@ -1,0 +1,31 @@
+"""Stops a release that is too old for the database. Uses no models, so it also works before Django is set up."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from django.conf import settings
+from django.db import DatabaseError, connection
+
+from ingest.adapters.db.database import rows_of
+from ingest.storage.files.errors import NewerFormatError
+from ingest.storage.files.versions import check_version
+
+
+def reject_newer_database() -> None:
+    """Raise :class:`SystemExit` if the database uses a format that this release cannot read. Called at startup.
+
+    A database that is unavailable or not migrated is not an error, because that may change later.
+    """
+    if connection.vendor == "sqlite" and not os.path.exists(connection.settings_dict["NAME"]):
+        return  # connecting would create the file
+    try:
+        for [oldest] in rows_of("SELECT oldest_version FROM ingest_storageformatrecord"):
+            check_version("The database", oldest, settings.VERSION)
+    except NewerFormatError as error:
+        sys.exit(str(error))
+    except DatabaseError:
+        return
+    finally:
+        connection.close()
