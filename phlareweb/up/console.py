@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
@@ -12,6 +13,8 @@ MAX_LINE_BYTES = 64 * 1024
 #: ANSI colours that are assigned to processes in rotation. Red is reserved for errors.
 _COLOURS = (36, 32, 35, 34, 33, 96, 92, 95, 94, 93)
 _SUPERVISOR_COLOUR = 1
+#: Redis warns that it may fail to fork. The embedded one never does, because it neither saves nor replicates.
+_IRRELEVANT = b"WARNING Memory overcommit must be enabled"
 
 
 @dataclass(slots=True)
@@ -34,7 +37,8 @@ class Console:
 
     def say(self, text: str) -> None:
         """Write a message from the supervisor itself."""
-        self.write(self._prefix("up", _SUPERVISOR_COLOUR) + text.encode() + b"\n")
+        prefix = self._prefix("up", _SUPERVISOR_COLOUR)
+        self.write(b"".join(prefix + line + b"\n" for line in os.fsencode(text).split(b"\n")))
 
     def output(self, name: str, data: bytes) -> None:
         """Write the complete lines in a process's output, and buffer the rest. Empty ``data`` flushes the buffer.
@@ -48,7 +52,7 @@ class Console:
             lines.append(rest)
             rest = b""
         self._rests[name] = rest
-        lines = [line.rstrip(b"\r") for line in lines]
+        lines = [line.rstrip(b"\r") for line in lines if _IRRELEVANT not in line]
         prefix, now = self._prefixes[name], self.clock()
         if text := b"".join(prefix + line + b"\n" for line in lines if line and self._repeats.is_new(line, now)):
             self.write(text)

@@ -78,7 +78,9 @@ class Supervisor:
                 case machine.Print(text):
                     self._console.say(text)
                 case machine.Announce():
-                    self._console.say(f"{self._ready_text()} (after {time.monotonic() - self._started_at:.1f} s)")
+                    headline, *advice = self._ready_text().split("\n")
+                    seconds = time.monotonic() - self._started_at
+                    self._console.say("\n".join([f"{headline} (after {seconds:.1f} s)", *advice]))
 
     def _reload_changed_sources(self) -> None:
         """Restart the processes after a source change, unless a changed file has a syntax error."""

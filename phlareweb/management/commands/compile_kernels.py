@@ -63,13 +63,15 @@ class Command(BaseCommand):
         order.prepare()
         urgency = urgencies(needs)
         awaited = set(names).intersection(compilation.first_kernel_modules())
+        # ``up`` counts the modules that it waits for, as its progress page does.
+        counted = compilation.first_kernel_modules() if in_background else names
         cores = min(len(names), os.cpu_count() or 1)
         ready: list[str] = []
         running: dict[Future[None], str] = {}
         spawn = multiprocessing.get_context("spawn")
         # Disable the garbage collector, which would repeatedly scan the compiler's long-lived objects.
         with ProcessPoolExecutor(cores, mp_context=spawn, initializer=gc.disable) as pool:
-            for number in range(1, len(names) + 1):
+            for _ in names:
                 ready = sorted([*ready, *order.get_ready()], key=urgency.__getitem__)
                 while ready and len(running) < cores:
                     next_name = ready.pop()
@@ -79,10 +81,10 @@ class Command(BaseCommand):
                 finished.result()
                 order.done(name)
                 awaited.discard(name)
-                if time.monotonic() - started > _QUIET_SECONDS:
-                    done = number * _BAR_WIDTH // len(names)
-                    bar = "#" * done + "." * (_BAR_WIDTH - done)
-                    self.stdout.write(f"compiling [{bar}] {number}/{len(names)} {name}")
+                if name in counted and time.monotonic() - started > _QUIET_SECONDS:
+                    done = len(counted) - len(kernel_cache.missing(counted))
+                    bar = "#" * (done * _BAR_WIDTH // len(counted))
+                    self.stdout.write(f"compiling [{bar:.<{_BAR_WIDTH}}] {done} of {len(counted)} parts")
                     self.stdout.flush()
 
 

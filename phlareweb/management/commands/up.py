@@ -46,6 +46,7 @@ from phlareweb.up.machine import Supervision
 from phlareweb.up.plan import Options, Probe, Process, plan, ring_environment, shared_environment
 from phlareweb.up.sources import SourceWatch
 from phlareweb.up.supervisor import Supervisor
+from phlareweb.up.terminal import Terminal
 from phlareweb.web.static_files import is_collected
 from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.replication import RingRules
@@ -54,6 +55,11 @@ MAX_INGESTERS = 64
 MAX_PORT = 65_535
 #: The folders that ``--reload`` watches.
 SOURCE_FOLDERS = ("phlareweb", "ring", "ingest", "templates")
+_NEXT_STEPS = (
+    "Next, in another terminal:",
+    "  phlareweb demo                 load the profiles of an example shop",
+    "  phlare run -- python app.py    profile your own program",
+)
 
 
 class Command(BaseCommand):
@@ -139,15 +145,18 @@ class Command(BaseCommand):
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
             if kernel_cache.missing(compilation.first_kernel_modules()):
-                self.stdout.write(f"Compiling for this machine, once; {options.url} will show the progress.")
+                self.stdout.write(f"Compiling for this version, once; {options.url} will show the progress.")
+            else:
+                self.stdout.write(f"Starting, with the data in {options.data_dir}")
             self.stdout.flush()
+            log = options.run_dir / "up.log" if _is_calm(arguments["verbosity"]) else None
             forks = self.forks() if options.can_fork else None
             if forks is None:
                 end_ahead()
             with recorded(
                 LocalServer(options.url, str(options.data_dir), str(settings.BASE_DIR), ring_environment(options))
             ):
-                code = _supervisor(plan(options), options, arguments["reload"], forks).run()
+                code = _supervisor(plan(options), options, arguments["reload"], forks, log).run()
         if code:
             sys.exit(code)
 
@@ -336,10 +345,20 @@ def _prepare_folders(options: Options) -> None:
     options.web_log_config.write_text(json.dumps(config), encoding="utf-8")
 
 
-def _supervisor(processes: list[Process], options: Options, reloads: bool, forks: Forks | None) -> Supervisor:
+def _is_calm(verbosity: int) -> bool:
+    """Return whether to hide routine log lines: on a terminal, unless the operator has asked for logs."""
+    wants_logs = verbosity > 1 or any(map(os.environ.get, ("PHLARE_LOG_LEVEL", "PHLARE_LOG_FORMAT")))
+    return sys.stdout.isatty() and not wants_logs
+
+
+def _supervisor(
+    processes: list[Process], options: Options, reloads: bool, forks: Forks | None, log: Path | None
+) -> Supervisor:
+    """Build the supervisor. With ``log``, routine lines go only to that file."""
     names = [process.rules.name for process in processes]
     is_terminal = sys.stdout.isatty() and "NO_COLOR" not in os.environ
-    console = Console(_write_to_terminal, names, use_colour=is_terminal, clock=time.monotonic)
+    write = _write_to_terminal if log is None else Terminal(_write_to_terminal, log).write
+    console = Console(write, names, use_colour=is_terminal, clock=time.monotonic)
     return Supervisor(
         processes,
         Supervision([process.rules for process in processes], Backoff(), random.random),
@@ -353,7 +372,7 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
             Probe.REDIS: lambda: probes.redis_responds(redis_socket(options.data_dir)),
             Probe.WEB: probes.Background(lambda: probes.web_has_started(options.url, options.web_workers)),
         },
-        lambda: _ready_text(options.url),
+        lambda: _ready_text(options.url, log),
         SourceWatch(settings.BASE_DIR / name for name in SOURCE_FOLDERS) if reloads else None,
     )
 
@@ -367,12 +386,14 @@ def _has_first_kernels() -> bool:
     return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 
 
-def _ready_text(url: str) -> str:
+def _ready_text(url: str, log: Path | None) -> str:
     """Return the message to print once all processes are running."""
     health = probes.health_of(url)
     if health is None or health["pushes"] != "none":
-        return f"phlareweb is ready at {url}"
-    return f"phlareweb runs at {url}. {health['summary']}"
+        lines = [f"phlareweb is ready at {url}", *_NEXT_STEPS]
+    else:
+        lines = [f"phlareweb runs at {url}. {health['summary']}"]
+    return "\n".join([*lines, *([f"Logs are in {log}; --verbosity 2 shows them here."] if log else [])])
 
 
 def _write_to_terminal(data: bytes) -> None:

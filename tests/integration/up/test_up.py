@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import signal
 import socket
@@ -116,6 +117,27 @@ def test_up_becomes_ready_and_stops_web_then_ingesters_then_redis(start):
     assert psutil.wait_procs(children, timeout=5)[1] == []
     ends = [up.text().index(sign) for sign in ("Granian shutdown", "ingester_stopped", "Received SIGTERM")]
     assert ends == sorted(ends)
+
+
+def test_a_terminal_shows_only_the_url_and_the_next_steps(tmp_path):
+    prepare(tmp_path, clean_environment())
+    port, (screen, terminal) = free_port(), os.openpty()
+    arguments = ["manage.py", "up", f"--port={port}", "--grpc-port=0", f"--data-dir={tmp_path}", "--ingesters=1"]
+    with open(terminal, "wb") as output:
+        up = launch(arguments, clean_environment() | {"PHLARE_LOG_FORMAT": "", "NO_COLOR": "1"}, output)
+    shown = ""
+    try:
+        while "shows them here" not in shown:
+            shown += os.read(screen, 4096).decode()
+        up.send_signal(signal.SIGINT)
+        assert up.wait(STOP_SECONDS) == 0
+        shown += os.read(screen, 1 << 16).decode()
+    finally:
+        up.kill()
+        os.close(screen)
+    assert re.search(rf"ready at http://127.0.0.1:{port} .*\n.*Next.*\n.*phlareweb demo.*\n.*phlare run", shown)
+    assert not re.search(r"INFO|^redis ", shown, re.MULTILINE), shown
+    assert "INFO    ingester_serving" in (tmp_path / "run" / "up.log").read_text()
 
 
 def test_a_killed_ingester_is_restarted_and_the_restart_is_logged(start):
