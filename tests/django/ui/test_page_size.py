@@ -7,8 +7,7 @@ import re
 from functools import cache
 from pathlib import Path
 
-from phlareweb.web.bundling import Form, bundled
-from phlareweb.web.static_files import BUNDLES, ON_DEMAND
+from phlareweb.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MAX_BYTES = 73_000
