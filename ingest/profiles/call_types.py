@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from ingest.profiles.incidents import DEATHS, RUNNING_CALLS, RUNS
 from ingest.profiles.labels.profile_type import ProfileType
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
@@ -35,5 +36,16 @@ BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
 #: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
-MAIN_COUNTS: Final = (CALLS, BUCKET_CALLS, FAILURES, SAMPLED_WALL, QUERIES, BACKLOG_WALL, STALL_TIME)
+MAIN_COUNTS: Final = (
+    CALLS,
+    BUCKET_CALLS,
+    FAILURES,
+    SAMPLED_WALL,
+    QUERIES,
+    BACKLOG_WALL,
+    STALL_TIME,
+    RUNNING_CALLS,
+    DEATHS,
+    RUNS,
+)
 COUNT_NAMES: Final = frozenset(main.name for main in MAIN_COUNTS)

@@ -10,6 +10,8 @@ from ingest.profiles.labels.labels import LABEL_SESSION_ID, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
 
+#: The profiler numbers the processes of a service on one host. A replacement gets the number of its predecessor.
+LABEL_PROCESS: Final = "process"
 #: Labels that name the pod or host of a process, the most readable first.
 _HOST_LABELS: Final = (
     "pod", "k8s_pod_name", "kubernetes_pod_name", "instance", "hostname", "host", "host_name", "service_instance_id",
@@ -46,6 +48,12 @@ def process_name(labels: Labels, others: Iterable[Labels]) -> str:
         if any(label_value(other, name) != value for other in neighbours)
     ]
     return " ".join(filter(None, (host, *distinct)))
+
+
+def process_title(labels: Labels) -> str:
+    """Return a display name for a process on its own, as in ``web-1, process 2``. It may be empty."""
+    number = label_value(labels, LABEL_PROCESS)
+    return ", ".join(filter(None, (host_of(labels), number and f"process {number}")))
 
 
 def process_matchers(processes: Iterable[Labels]) -> tuple[Matcher, ...]:

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, Protocol
 
-from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, FAILURES
+from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, CALLS, FAILURES
 from ingest.profiles.calls import LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -26,19 +26,34 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 DURATION: Final = "profile_call_duration_seconds"
 FAILURE_RATIO: Final = "profile_call_failure_ratio"
+FINISHED: Final = "profile_finished_calls"
+RUNNING: Final = "profile_running_calls"
+STUCK: Final = "profile_stuck_calls"
+PROCESS_DEATHS: Final = "profile_process_deaths"
 CALL_METRICS: Final[Mapping[str, str]] = {
     DURATION: "The quantiles 0.5, 0.95 and 0.99 of the duration of an endpoint's or task's calls over five minutes.",
     FAILURE_RATIO: "The share of an endpoint's or task's calls that failed over five minutes, from 0 to 1.",
+    FINISHED: "The number of an endpoint's or task's calls that ended in five minutes, including those that failed.",
+    RUNNING: "The number of an endpoint's or task's calls that were running at the last upload.",
+    STUCK: "The number of running calls that are far older than the usual calls of their endpoint or task.",
+    PROCESS_DEATHS: "The number of a service's processes that crashed or were killed in five minutes.",
 }
 _QUANTILE: Final = "quantile"
 _QUANTILES: Final = ("0.5", "0.95", "0.99")
-_LABELS: Final = (LABEL_SERVICE_NAME, LABEL_ROUTE, LABEL_TASK, LABEL_METHOD, LABEL_VARIANT)
-_WINDOW_MS: Final = 5 * MS_PER_MINUTE
+SERIES_LABELS: Final = (LABEL_SERVICE_NAME, LABEL_ROUTE, LABEL_TASK, LABEL_METHOD, LABEL_VARIANT)
+WINDOW_MS: Final = 5 * MS_PER_MINUTE
 #: (maximum range, step) pairs. Longer ranges have steps and windows of an hour.
-_STEPS_MS: Final = ((3 * MS_PER_HOUR, MS_PER_MINUTE), (25 * MS_PER_HOUR, _WINDOW_MS))
+_STEPS_MS: Final = ((3 * MS_PER_HOUR, MS_PER_MINUTE), (25 * MS_PER_HOUR, WINDOW_MS))
 
 #: A series' labels, a step, and the value at the end of that step.
 _Point = tuple[Labels, int, float]
+
+
+class IncidentSeries(Protocol):
+    """Computes ``RUNNING``, ``STUCK`` and ``PROCESS_DEATHS``."""
+
+    def series(self, names: Collection[str], sel: Selection, step_ms: int) -> dict[Labels, dict[int, float]]:
+        """Return the values of the named metrics' series at the multiples of ``step_ms``. Other names are ignored."""
 
 
 class CallMetrics:
@@ -48,10 +63,10 @@ class CallMetrics:
         range_ms = sel.end_ms - sel.start_ms
         self.step_ms = step_ms = next((step for longest, step in _STEPS_MS if range_ms <= longest), MS_PER_HOUR)
         self._querier = querier
-        self._window = max(1, _WINDOW_MS // step_ms)  #: in steps
+        self._window = max(1, WINDOW_MS // step_ms)  #: in steps
         self._quantile_matchers = [one for one in sel.matchers if one.name == _QUANTILE]
         matchers = tuple(one for one in sel.matchers if one.name != _QUANTILE)
-        self._group_by = sorted({*_LABELS, *(one.name for one in matchers)})
+        self._group_by = sorted({*SERIES_LABELS, *(one.name for one in matchers)})
         earliest_ms = querier.bounds(replace(sel, start_ms=max(1, sel.start_ms - self._window * step_ms)))[0]
         first, last = earliest_ms // step_ms + 1, sel.end_ms // step_ms
         self._steps = last - first
@@ -59,13 +74,14 @@ class CallMetrics:
 
     def series(self, names: Collection[str]) -> dict[Labels, dict[int, float]]:
         """Return the values by timestamp of the named metrics' series. A window without calls has no value."""
-        found: dict[Labels, dict[int, float]] = defaultdict(dict)
-        for name, points in ((DURATION, self._durations), (FAILURE_RATIO, self._failure_ratios)):
+        series: dict[Labels, dict[int, float]] = defaultdict(dict)
+        readers = {DURATION: self._durations, FAILURE_RATIO: self._failure_ratios, FINISHED: self._finished_calls}
+        for name, points in readers.items():
             if name in names and self._steps >= self._window:
                 for labels, step, value in points():
                     named = tuple(sorted(pair for pair in (*labels, (METRIC_NAME_LABEL, name)) if pair[1]))
-                    found[named][self._selection.start_ms + (step + 1) * self.step_ms] = value
-        return found
+                    series[named][self._selection.start_ms + (step + 1) * self.step_ms] = value
+        return series
 
     def _durations(self) -> Iterator[_Point]:
         quantiles = list(filter(self._is_selected, _QUANTILES))
@@ -87,6 +103,10 @@ class CallMetrics:
         for (labels, step), calls in self._window_sums(BUCKET_CALLS).items():
             if calls:
                 yield labels, step, min(1.0, failures[labels, step] / calls)
+
+    def _finished_calls(self) -> Iterator[_Point]:
+        if self._is_selected(""):
+            yield from ((labels, step, calls) for (labels, step), calls in self._window_sums(CALLS).items() if calls)
 
     def _window_sums(self, kind: ProfileType) -> Counter[tuple[Labels, int]]:
         totals = self._totals(kind)

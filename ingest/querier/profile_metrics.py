@@ -25,7 +25,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
-from ingest.querier.call_metrics import CALL_METRICS, CallMetrics
+from ingest.querier.call_metrics import CALL_METRICS, CallMetrics, IncidentSeries
 from ingest.querier.history import History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
@@ -66,10 +66,11 @@ _UNITS_PER_SECOND: Final = {"nanoseconds": 1e9, "microseconds": 1e6, "millisecon
 class ProfileMetrics:
     """A per-request :class:`ingest.promql.series.SeriesSource` for profile metrics."""
 
-    def __init__(self, querier: Querier, history: History, tenants: tuple[str, ...]) -> None:
+    def __init__(self, querier: Querier, history: History, tenants: tuple[str, ...], incidents: IncidentSeries) -> None:
         self._querier = querier
         self._history = history
         self._tenants = tenants
+        self._incidents = incidents
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         """Return the series that match any of the matcher lists, with their samples in ``start_ms < time <= end_ms``.
@@ -130,10 +131,11 @@ class ProfileMetrics:
         self, names: Sequence[str], matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
         stored = _stored(one for one in matchers if one.name != TYPE)
-        metrics = CallMetrics(self._querier, Selection(self._tenants, stored, None, start_ms, end_ms))
-        for labels, points in metrics.series(names).items():
+        sel = Selection(self._tenants, stored, None, start_ms, end_ms)
+        metrics = CallMetrics(self._querier, sel)
+        for labels, points in (metrics.series(names) | self._incidents.series(names, sel, metrics.step_ms)).items():
             times_ms = sorted(points)
-            samples = _samples(np.array(times_ms), np.array([points[one] for one in times_ms]), metrics.step_ms)
+            samples = _samples(np.array(times_ms), np.array([points[one] for one in times_ms], float), metrics.step_ms)
             yield labels, *_with_stale_markers(*samples, min(metrics.step_ms, _LOOKBACK_MS))
 
     def _values(

@@ -348,6 +348,12 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
+def elapsed(seconds: int) -> str:
+    """Format an age, rounded down, as in ``73 s``, ``12 min`` or ``3 h 5 min``."""
+    hours, minutes = divmod(seconds // 60, 60)
+    return f"{seconds} s" if seconds < 180 else f"{hours} h {minutes} min" if hours else f"{minutes} min"
+
+
 def shown_ns(time_ns: int, zone: tzinfo = UTC) -> str:
     """Format Unix nanoseconds as ``YYYY-MM-DD HH:MM:SS`` in ``zone``."""
     return datetime.fromtimestamp(time_ns // 1_000_000_000, zone).strftime("%Y-%m-%d %H:%M:%S")

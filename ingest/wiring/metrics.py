@@ -9,6 +9,9 @@ from ingest.adapters.catalogue.orm_metrics import OrmMetrics
 from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.calls.reader import CallReader
 from ingest.distributor.types import PushResult
+from ingest.incidents.history import DurationHistory
+from ingest.incidents.metrics import IncidentMetrics
+from ingest.incidents.reader import IncidentReader
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
@@ -30,8 +33,14 @@ def _querier() -> Querier:
 
 def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request."""
-    profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants)
+    incidents = IncidentMetrics(IncidentReader(processes.get_querier()), get_duration_history())
+    profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants, incidents)
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
+
+
+def get_duration_history() -> DurationHistory:
+    """Return this process's cache of past durations, against which running calls are judged."""
+    return once("duration_history", DurationHistory)
 
 
 def get_call_reader() -> CallReader:

@@ -6,6 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from ingest.incidents.history import DurationHistory
+from ingest.incidents.metrics import IncidentMetrics
+from ingest.incidents.reader import IncidentReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Evaluator, Range
@@ -61,7 +64,9 @@ def evaluate_query(
     sources: MemorySources, query: str, when: Range = NOW, missing: Sequence[Span] = ()
 ) -> dict[tuple, list[float]]:
     limits = Limits(max_query_lookback_ns=0, max_query_length_ns=0)
-    found = Evaluator(ProfileMetrics(sources.querier(limits), Hours(*missing), (TENANT,)), when).evaluate(parse(query))
+    querier = sources.querier(limits)
+    incidents = IncidentMetrics(IncidentReader(querier), DurationHistory())
+    found = Evaluator(ProfileMetrics(querier, Hours(*missing), (TENANT,), incidents), when).evaluate(parse(query))
     return dict(zip(found.labels, found.values.tolist(), strict=True))
 
 
@@ -149,7 +154,8 @@ def test_function_metric_requires_a_function(sources: MemorySources) -> None:
 
 
 def test_labels_of_matching_series_are_listed(sources: MemorySources) -> None:
-    metrics = ProfileMetrics(sources.querier(), Hours(), (TENANT,))
+    querier = sources.querier()
+    metrics = ProfileMetrics(querier, Hours(), (TENANT,), IncidentMetrics(IncidentReader(querier), DurationHistory()))
     found = metrics.label_sets([[]], END_MS - MS_PER_HOUR, END_MS)
     assert {dict(one).get("pod") for one in found} == {"a", "b", None}
     assert {dict(one)["__name__"] for one in found} == {"profile_value"}

@@ -1,0 +1,65 @@
+"""Lists the few stacks of a snapshot, each with its line of application code."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.source_listings import listings_of_function
+
+#: Any sender may use these profile types, so the work per profile is bounded.
+_MAX_STACKS: Final = 500
+
+
+@dataclass(frozen=True, slots=True)
+class CodeStack:
+    """Where a call or a thread was."""
+
+    frames: tuple[CallSite, ...] = ()  #: innermost first; empty if the call was never sampled
+    site: CallSite = NO_SITE  #: the innermost line of application code, or else the innermost frame
+    text: str = ""  #: the source text of that line, if it was sent
+
+    @property
+    def title(self) -> str:
+        """The line, as in ``pay (views.py:12)``, or an empty string."""
+        return f"{self.site.function} ({self.site.position})" if self.site.position else self.site.function
+
+
+@dataclass(frozen=True, slots=True)
+class CountedStack:
+    """A stack, the frame that the profiler put below it, and their value."""
+
+    stack: CodeStack
+    leaf: str  #: an age, an ending or the class of an exception
+    value: int
+
+
+def counted_stacks(profile: StackProfile) -> list[CountedStack]:
+    """Return the stacks of a profile that still has its locations, the largest first."""
+    leaves = np.flatnonzero(profile.node_self[1:]) + 1
+    if not len(leaves):
+        return []
+    symbols, own = profile.symbols, nearest_own(profile.symbols).tolist()
+    sites, parents = node_sites(symbols, np.arange(symbols.node_count)), symbols.node_parent.tolist()
+
+    @cache
+    def text_of(site: CallSite) -> str:
+        listings = listings_of_function(profile, site.function, 0) if site.line else ()
+        lines = (line for listing in listings if listing.file == site.file for line in listing.lines)
+        return next((line.text.strip() for line in lines if line.line == site.line and line.text), "")
+
+    stacks = []
+    for leaf in leaves[np.argsort(-profile.node_self[leaves], kind="stable")][:_MAX_STACKS].tolist():
+        frames, node = [], parents[leaf]
+        while node > 0:
+            frames.append(sites[node])
+            node = parents[node]
+        site = sites[own[leaf]] if own[leaf] else next((frame for frame in frames if frame.file), NO_SITE)
+        stack = CodeStack(tuple(frames) if site != NO_SITE else (), site, text_of(site))
+        stacks.append(CountedStack(stack, sites[leaf].function, int(profile.node_self[leaf])))
+    return stacks
