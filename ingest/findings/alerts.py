@@ -11,7 +11,8 @@ from ingest.findings.findings import Finding, FindingKind, Link, Sparkline
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.groups import Rule
-from ingest.rules.payloads import MEASURE_LABEL, explore_path
+from ingest.rules.hanging_calls import MEASURE_LABEL
+from ingest.rules.payloads import explore_path
 
 #: Maximum number of alerts whose labels a finding lists.
 _MAX_LISTED: Final = 6
@@ -21,6 +22,8 @@ _LEVEL_FACTOR: Final = 10_000.0
 _MEASURES: Final = {
     "duration": ("duration", "seconds"),
     "failures": ("failed calls", "share"),
+    "stuck": ("stuck calls", ""),
+    "deaths": ("deaths in five minutes", ""),
     "cpu": ("CPU", "cores"),
     "memory": ("memory in use", "bytes"),
 }

@@ -17,6 +17,7 @@ from ingest.promql.series import STALE, Labels, QueryError, Series, Vector
 from ingest.promql.syntax import metric_name, parse, selectors
 from ingest.rules.alerts import Alert, AlertState, ended, step
 from ingest.rules.groups import Group, Rule, Texts
+from ingest.rules.hanging_calls import handler_key, hanging_expression
 from ingest.rules.templates import Subject, expand, expand_pieces
 
 #: How far back missed evaluations are repeated. Ingesters accept samples up to 30 minutes old, and the query offset
@@ -277,17 +278,25 @@ def _alerts(
     added = group.labels_of(rule)
     known: Mapping[Texts, Alert] = {alert.labels: alert for alert in state.alerts}
     latest: dict[Texts, Subject] = {}
+    hanging = cache(lambda: _vector(run_query(hanging_expression(rule), when)))
     for number, time_ms in enumerate(when.steps.tolist()):
-        found: dict[Texts, Subject] = {}
+        subjects: dict[Texts, Subject] = {}
         for subject in _subjects(vector, number, _template_context(time_ms, run_query, site)):
             own = {name: text for name, text in subject.labels.items() if name != METRIC_NAME_LABEL}
             own |= {name: expand(text, subject) for name, text in added}
             labels = tuple(sorted((name, text) for name, text in {**own, "alertname": rule.name}.items() if text))
-            if labels in found:
+            if labels in subjects:
                 raise QueryError("two results have the same labels after the rule's labels are applied")
-            found[labels] = subject
-        latest |= found
-        known = step(rule, known, {labels: one.value for labels, one in found.items()}, time_ms)
+            subjects[labels] = subject
+        latest |= subjects
+        values = {labels: subject.value for labels, subject in subjects.items()}
+        ending = [
+            alert for alert in known.values() if alert.state is not AlertState.RESOLVED and alert.labels not in values
+        ]
+        if ending and hanging_expression(rule):
+            held = {handler_key(subject.labels) for subject in _subjects(hanging(), number, Subject({}, 0.0))}
+            values |= {alert.labels: alert.value for alert in ending if handler_key(dict(alert.labels)) in held}
+        known = step(rule, known, values, time_ms)
         for labels, alert in known.items():
             if alert.state is not AlertState.RESOLVED:
                 active[tuple(sorted((*labels, ("alertstate", alert.state.value))))].append(number)

@@ -14,12 +14,11 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.rules.alert_groups import common_pairs
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.groups import duration_text
+from ingest.rules.hanging_calls import MEASURE_LABEL
 from ingest.rules.notifier import AlertOrigin
 from ingest.rules.templates import Piece
 from ingest.text.chat_text import Escape
 
-#: The label by which the rules of the alert form (static/phlare/alert_presets.js) name what they measure.
-MEASURE_LABEL: Final = "phlare_measure"
 #: Maximum alerts per webhook message. The number of omitted alerts is sent as ``truncatedAlerts``.
 MAX_LISTED: Final = 100
 #: Interval at which an alert is resent to Alertmanager.
@@ -46,7 +45,7 @@ def _page(labels: Mapping[str, str]) -> tuple[str, dict[str, str]]:
         query = selector_text([Matcher("service_name", "=", service)])
         return "/explore", {"query": query, "type": labels.get("profile_type", "")}
     if handler is None:
-        return "/service", {"service": service, "tab": "memory" if measure == "memory" else ""}
+        return "/service", {"service": service, "tab": measure if measure in ("memory", "deaths") else ""}
     return "/endpoint", {"service": service, **handler.labels, "show": "failed" if measure == "failures" else ""}
 
 

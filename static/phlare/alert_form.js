@@ -13,12 +13,13 @@ const RECENT = { from: 'now-1h', until: 'now' };
 export const rulesPath = (...names) => ['/prometheus/config/v1/rules', ...names.map(encodeURIComponent)].join('/');
 
 const measure = () => MEASURES[$('alert-measure').value];
+const usualMinutes = ({ minutes = 5 }) => minutes;
 const handlerOption = (labels) => [JSON.stringify(pick(labels, HANDLER_LABELS)), handlerTitle(labels)];
 let loading = new AbortController();
 
 function readForm() {
   const scope = { service_name: $('alert-service').value, ...(measure().isOfCalls && JSON.parse($('alert-handler').value)) };
-  return { measure: $('alert-measure').value, scope, threshold: $('alert-threshold').valueAsNumber, minutes: $('alert-minutes').valueAsNumber };
+  return { measure: $('alert-measure').value, scope, threshold: $('alert-threshold').valueAsNumber || 0, minutes: $('alert-minutes').valueAsNumber };
 }
 
 /** Replace the options after the first with [value, text] pairs. The `chosen` pair is selected, and added if it is missing. */
@@ -39,21 +40,26 @@ async function loadChoices(signal) {
 
 /** Describe the current value, which helps to choose a threshold and shows whether the alert could ever fire. */
 async function currentValue(signal) {
-  const { value, scale, unit, isOfCalls } = measure();
+  const { value, scale, unit, isOfCalls, isAbsence, ifEmpty, ifPresent, period } = measure();
+  if (isAbsence && !$('alert-service').value) return 'Choose the service that is expected to be active.';
   const parameters = { query: `topk(1, ${value(readForm().scope)})`, time: serverNow() / 1000 - OFFSET_SECONDS };
   const [highest] = (await getJson('/prometheus/api/v1/query', { parameters, signal })).data.result;
-  if (!highest) return isOfCalls ? 'No recent calls. Durations and failures come from services that are started with phlare run.' : 'No recent data.';
+  if (!highest) return ifEmpty ?? (isOfCalls ? 'No recent calls. Durations and failures come from services that are started with phlare run.' : 'No recent data.');
+  if (ifPresent) return ifPresent;
   const subject = `${highest.metric.service_name} ${handlerTitle(highest.metric)}`.trim();
   const now = highest.value[1] / scale;
-  return `Now ${now >= 100 ? Math.round(now) : Number(now.toPrecision(3))} ${unit} for ${subject}, ${isOfCalls ? 'over five minutes' : 'all processes together'}.`;
+  return `Now ${now >= 100 ? Math.round(now) : Number(now.toPrecision(3))} ${unit} for ${subject}, ${period ?? (isOfCalls ? 'over five minutes' : 'all processes together')}.`;
 }
 
 async function update() {
   loading.abort();
   loading = new AbortController();
-  const { signal } = loading, { unit, most = 1e9, isOfCalls } = measure();
+  const { signal } = loading, { unit, most = 1e9, isOfCalls, isAbsence = false } = measure();
   $('alert-unit').textContent = unit;
   $('alert-threshold').max = most;
+  $('alert-threshold').disabled = isAbsence;
+  $('alert-threshold').parentNode.hidden = isAbsence;
+  $('alert-service').required = isAbsence;
   $('alert-handler').parentNode.hidden = !isOfCalls;
   $('alert-now').textContent = 'Loading…';
   const [text] = await Promise.all([currentValue(signal), loadChoices(signal)]).catch((error) => [`Could not load the current values: ${error.message}`]);
@@ -61,15 +67,18 @@ async function update() {
 }
 
 /** Open the form with some or all values of a preset. Saving replaces `group` if it is given, and then calls `onsaved`. */
-export function openAlertForm({ measure: name, scope = {}, threshold, minutes = 5 }, onsaved, group = null) {
+export function openAlertForm({ measure: name, scope = {}, threshold, minutes }, onsaved, group = null) {
   $('alert-title').textContent = group ? 'Edit alert' : 'New alert';
   $('alert-measure').replaceChildren(...Object.entries(MEASURES).map(([value, { title }]) => new Option(title, value, false, value === name)));
   offer($('alert-service'), [], [scope.service_name ?? '', scope.service_name]);
   offer($('alert-handler'), [], handlerOption(scope));
-  $('alert-threshold').value = threshold ?? measure().usual;
-  $('alert-minutes').value = minutes;
+  let previous = measure();
+  $('alert-threshold').value = threshold ?? previous.usual ?? 0;
+  $('alert-minutes').value = minutes ?? usualMinutes(previous);
   $('alert-measure').onchange = () => {
-    if (measure().unit !== $('alert-unit').textContent) $('alert-threshold').value = measure().usual;
+    if (measure().unit !== previous.unit) $('alert-threshold').value = measure().usual ?? 0;
+    if ($('alert-minutes').valueAsNumber === usualMinutes(previous)) $('alert-minutes').value = usualMinutes(measure());
+    previous = measure();
     update();
   };
   $('alert-service').onchange = () => { offer($('alert-handler'), [], handlerOption({})); update(); };

@@ -13,13 +13,18 @@ const total = (...types) => (scope) => `(${types.map((value) => (
 const SERVICE = '{{ $labels.service_name }}';
 const HANDLER = SERVICE + HANDLER_LABELS.map((name) => `{{ with $labels.${name} }} {{ . }}{{ end }}`).join('');
 
+// A stream lasts as long as its client stays, so it is watched only if its route is chosen.
+const NO_STREAMS = { name: 'call_kind', op: '!=', value: 'stream' };
 const duration = (title, quantile, calls) => ({
   title, kind: 'duration', unit: 'ms', scale: 1e-3, usual: 500, isOfCalls: true,
-  value: (scope) => `profile_call_duration_seconds${formatSelector(equal({ ...scope, quantile }))}`,
+  value: (scope) => `profile_call_duration_seconds${formatSelector([...equal({ ...scope, quantile }), ...(scope.route ? [] : [NO_STREAMS])])}`,
   summary: `${calls} of the calls of ${HANDLER} take {{ $value | humanizeDuration }} or longer`,
 });
 
-/** What the form can measure. `scale` converts from `unit` to the unit of the expression that `value(scope)` returns. */
+/**
+ * What the form can measure. `scale` converts from `unit` to the unit of the expression that `value(scope)` returns.
+ * A measure with `isAbsence` has no threshold: it fires when that expression has no result, so it needs a service.
+ */
 export const MEASURES = {
   duration: duration('p95 duration', '0.95', '5%'),
   median: duration('Median duration', '0.5', 'Half'),
@@ -28,6 +33,30 @@ export const MEASURES = {
     title: 'Failure rate', kind: 'failures', unit: '%', scale: 0.01, usual: 5, most: 99.99, isOfCalls: true,
     value: (scope) => `profile_call_failure_ratio${formatSelector(equal(scope))}`,
     summary: `{{ $value | humanizePercentage }} of the calls of ${HANDLER} fail`,
+  },
+  stuck: {
+    title: 'Stuck calls', kind: 'stuck', unit: 'calls', scale: 1, usual: 0, minutes: 0, isOfCalls: true,
+    period: 'at the last upload', ifEmpty: 'No call is stuck now.',
+    value: (scope) => `profile_stuck_calls${formatSelector(equal(scope))}`,
+    summary: `${HANDLER} has {{ $value }} stuck {{ if eq $value 1.0 }}call{{ else }}calls{{ end }}`,
+  },
+  deaths: {
+    title: 'Deaths of processes', kind: 'deaths', unit: 'deaths', scale: 1, usual: 0, minutes: 0,
+    period: 'over five minutes', ifEmpty: 'No process died in the last five minutes.',
+    value: (scope) => `profile_process_deaths${formatSelector(equal(scope))}`,
+    summary: `{{ $value }} {{ if eq $value 1.0 }}process{{ else }}processes{{ end }} of ${SERVICE} died within five minutes`,
+  },
+  nocalls: {
+    title: 'No calls or no data', kind: 'absence', unit: 'calls', scale: 1, minutes: 0, isOfCalls: true, isAbsence: true,
+    ifEmpty: 'No call finished in the last five minutes, so this alert would fire now.',
+    value: (scope) => `profile_finished_calls${formatSelector(equal(scope))}`,
+    summary: `No call of ${HANDLER} has finished for five minutes or longer`,
+  },
+  nodata: {
+    title: 'No data', kind: 'absence', unit: '', scale: 1, isAbsence: true,
+    ifEmpty: 'No profiles arrive, so this alert would fire now.', ifPresent: 'Profiles are arriving.',
+    value: (scope) => `profile_service_value${formatSelector(equal(scope))}`,
+    summary: `${SERVICE} sends no profiles`,
   },
   cpu: {
     title: 'CPU', kind: 'cpu', unit: 'cores', scale: 1, usual: 2,
@@ -51,24 +80,28 @@ export const handlerTitle = ({ method, route, task, variant }) => [method, route
 
 /** The rule of a preset, in the format of a rule file. @param {Preset} preset */
 export function ruleOf({ measure, scope, threshold, minutes }) {
-  const { title, kind, unit, scale, value, summary } = MEASURES[measure];
+  const { title, kind, unit, scale, usual, value, summary, isAbsence } = MEASURES[measure];
+  const isCount = usual === 0;
   return {
-    alert: `${title} above ${threshold} ${unit}`, expr: `${value(scope)} > ${tidy(threshold * scale)}`, for: `${minutes}m`,
-    labels: { phlare_measure: kind }, annotations: { summary },
+    alert: isAbsence || (isCount && !threshold) ? title : `${title} above ${threshold}${isCount ? '' : ` ${unit}`}`,
+    expr: isAbsence ? `absent(${value(scope)})` : `${value(scope)} > ${tidy(threshold * scale)}`,
+    for: `${minutes}m`, labels: { phlare_measure: kind }, annotations: { summary },
   };
 }
 
 /** The preset of a group of /prometheus/api/v1/rules, or null if the form cannot express it. @returns {Preset | null} */
 export function presetOf({ interval, limit, rules: [rule, ...others] }) {
-  const [, selector, bound] = /(\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\}).* > (\S+)$/s.exec(rule.labels.phlare_measure ? rule.query : '') ?? [];
-  if (!bound || others.length || interval !== 60 || limit || rule.keepFiringFor || rule.duration % 60) return null;
+  const [, selector, bound = 0] = /(\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\})(?:.* > (\S+)|\))$/s.exec(rule.labels.phlare_measure ? rule.query : '') ?? [];
+  if (!selector || others.length || interval !== 60 || limit || rule.keepFiringFor || rule.duration % 60) return null;
   const labels = Object.fromEntries((parseSelector(selector) ?? []).map(({ name, value }) => [name, value]));
-  const stored = JSON.stringify([rule.name, rule.query, rule.labels, rule.annotations]);
+  // The rules of version 0.9 lack this matcher, and get it when they are saved again.
+  const plain = (expr) => expr.replace(', call_kind!="stream"', '');
+  const stored = JSON.stringify([rule.name, plain(rule.query), rule.labels, rule.annotations]);
   return Object.entries(MEASURES).map(([measure, { scale, isOfCalls }]) => ({
     measure, scope: pick(labels, ['service_name', ...(isOfCalls ? HANDLER_LABELS : [])]), threshold: tidy(bound / scale), minutes: rule.duration / 60,
   })).find((preset) => {
     const made = ruleOf(preset);
-    return JSON.stringify([made.alert, made.expr, made.labels, made.annotations]) === stored;
+    return JSON.stringify([made.alert, plain(made.expr), made.labels, made.annotations]) === stored;
   }) ?? null;
 }
 
