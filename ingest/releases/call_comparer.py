@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
@@ -12,14 +13,19 @@ from ingest.calls.kinds import CallKind
 from ingest.calls.measures import MEASURE_TABLE, Measure
 from ingest.calls.reader import CallReader
 from ingest.calls.series import CallSource, CountedCalls
+from ingest.calls.summary import CallSummary
 from ingest.calls.totals import CallTotals
+from ingest.incidents.reader import IncidentReader
+from ingest.incidents.runs import ScriptRun, read_runs
 from ingest.profiles.call_types import (
+    FAILURES,
     WALL_TIME,
 )
 from ingest.profiles.calls import (
     HANDLER_LABELS,
     LABEL_METHOD,
     LABEL_ROUTE,
+    LABEL_TASK,
     LABEL_VARIANT,
     WHOLE_SERVICE,
     Handler,
@@ -27,6 +33,7 @@ from ingest.profiles.calls import (
 )
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.frame_filter import FrameFilter
+from ingest.profiles.incidents import is_killed
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Labels, StackProfile
@@ -38,10 +45,12 @@ from ingest.releases.analysis.call_changes import CallComparison
 from ingest.releases.analysis.call_side import CallSide, merged
 from ingest.releases.analysis.code_lines import PathValues, compared_values
 from ingest.releases.analysis.counted import HandlerCpu
+from ingest.releases.analysis.killed_calls import with_killed_calls
 from ingest.releases.analysis.mixtures import without_mix_changes
 from ingest.releases.analysis.new_work import WorkSpread
-from ingest.releases.analysis.per_call import propose_changes
+from ingest.releases.analysis.per_call import Proposal, propose_changes
 from ingest.releases.analysis.permutation_test import F64
+from ingest.releases.analysis.script_runs import Runs, with_runs
 from ingest.releases.analysis.tracing import confirmed, with_causes, with_new_work
 
 
@@ -82,6 +91,7 @@ class CallComparer:
         if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+        proposal = self._with_killed_calls(self._with_runs(proposal))
         read = cache(self._stacks)
         found = confirmed(with_new_work(proposal, read, self._spread), read)
         found = without_mix_changes(found, proposal.mixtures, read)
@@ -112,6 +122,37 @@ class CallComparer:
         """Return the CPU stacks that contain a function, on both sides, per call of the service."""
         selections = (_with_function(sel, function) for sel in self._selections)
         return compared_values(self._merged(selections), (side.calls.sum() for side in self._sides))
+
+    def _with_runs(self, proposal: Proposal) -> Proposal:
+        if CallKind.RUN not in self._kinds.values():
+            return proposal
+        reader = IncidentReader(self._querier, self._log.value)
+        return with_runs(proposal, self._handlers, *(_by_script(read_runs(reader, sel)) for sel in self._selections))
+
+    def _with_killed_calls(self, proposal: Proposal) -> Proposal:
+        if not (killed := self._killed(self._selections[1])):
+            return proposal
+        left, right = map(self._summaries, self._selections)
+        earlier = self._killed(self._selections[0])
+        return with_killed_calls(proposal, {key: killed[key] for key in killed.keys() - earlier.keys()}, left, right)
+
+    def _killed(self, sel: Selection) -> Counter[Handler]:
+        """Count the calls that died with their process."""
+        sel = replace(sel, profile_type=FAILURES)
+        failures = self._log.value(self._querier.totals(sel, _length(sel), HANDLER_LABELS, by_leaf=True))
+        killed: Counter[Handler] = Counter()
+        for group, leaf, count in zip(failures.group, failures.leaf, failures.total.tolist(), strict=True):
+            if is_killed(failures.leaves[leaf]) and (at := self._column_of(failures.groups[group])) >= 0:
+                killed[self._handlers[at]] += count
+        return killed
+
+    def _summaries(self, sel: Selection) -> dict[Handler, CallSummary]:
+        """Sum all calls of a side, also those in steps without CPU samples, in which a call that hangs may end."""
+        sums: dict[Handler, CallSummary] = defaultdict(CallSummary)
+        for (group, _), summary in self._log.value(self._calls.summaries(sel, list(Measure), by_handler=True)).items():
+            if (at := self._column.get(group.handler)) is not None:
+                sums[self._handlers[at]] += summary
+        return sums
 
     def _merged(self, selections: Iterable[Selection]) -> list[StackProfile]:
         return [self._log.value(self._querier.merge_by_location(sel)) for sel in selections]
@@ -184,6 +225,13 @@ class CallComparer:
         selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
         profiles = [self._log.value(self._calls.stacks(sel)) for sel in selections]
         return compared_values(profiles, (side.calls[is_chosen].sum() for side in self._sides))
+
+
+def _by_script(runs: Iterable[ScriptRun]) -> Runs:
+    summaries = defaultdict(list)
+    for run in runs:
+        summaries[Handler(LABEL_TASK, run.script)].append(run.summary)
+    return summaries
 
 
 def _with_function(sel: Selection, function: str) -> Selection:

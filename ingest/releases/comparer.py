@@ -13,6 +13,7 @@ from ingest.calls.measures import Measure
 from ingest.calls.reader import CallReader
 from ingest.calls.series import CallSource, CountedCalls
 from ingest.calls.steps import step_length_ms, with_profiles
+from ingest.profiles.incidents import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
@@ -77,9 +78,11 @@ class PerCallComparer:
         start_ms, end_ms = self._querier.bounds(sel)
         filled = log.value(with_profiles(self._querier, sel))
         margin_ms = max(_MARGIN_MS, (STEPS * _MIN_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
-        return replace(
-            sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=min(end_ms, filled.end_ms + margin_ms)
-        )
+        last_ms = min(end_ms, filled.end_ms + margin_ms)
+        if last_ms < end_ms:  # a script's run is counted at its end, which may be long after its last CPU sample
+            later = replace(sel, profile_type=RUNS, start_ms=last_ms, end_ms=end_ms)
+            last_ms += int(log.value(self._querier.totals(later, 1, ())).step.max(initial=0))
+        return replace(sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=last_ms)
 
     def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""

@@ -127,6 +127,13 @@ class UncomparedHandlerResponse(HandlerNameResponse):
     reason = serializers.CharField()
 
 
+class ScriptCostsResponse(HandlerNameResponse):
+    """The number of a script's runs and their mean costs, whether or not they changed."""
+
+    left = MeanCallResponse()
+    right = MeanCallResponse()
+
+
 class HandlerChangeResponse(HandlerNameResponse):
     """A route or task that changed significantly, or that is new and expensive."""
 
@@ -165,6 +172,7 @@ class CompareResponse(ValuesResponse):
     why_not_per_call = serializers.CharField(help_text="Why CPU time could not be compared per call, if it could not.")
     handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, the worst first.")
     not_compared = UncomparedHandlerResponse(many=True)
+    scripts = ScriptCostsResponse(many=True, help_text="Up to 50 scripts that have runs on both sides.")
     left = SizeResponse()
     right = SizeResponse()
     findings = FindingResponse(

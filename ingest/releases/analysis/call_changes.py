@@ -64,6 +64,14 @@ class UncomparedHandler(NamedTuple):
     reason: str
 
 
+class ScriptCosts(NamedTuple):
+    """The runs of a script on both sides, whether or not they differ."""
+
+    handler: Handler
+    left: CallSummary
+    right: CallSummary
+
+
 @dataclass(frozen=True, slots=True)
 class CallComparison:
     """The verdicts on all routes and tasks."""
@@ -73,3 +81,4 @@ class CallComparison:
     not_compared: tuple[UncomparedHandler, ...] = ()
     problem: str = ""  #: why ``changes`` is None
     limits: tuple[str, ...] = ()  #: sentences on what could not be judged for the handlers that were compared
+    scripts: tuple[ScriptCosts, ...] = ()

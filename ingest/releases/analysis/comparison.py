@@ -16,7 +16,7 @@ from ingest.profiles.calls import Handler
 from ingest.profiles.comparison_side import Side, SideSize
 from ingest.profiles.function_sums import by_instance, by_step
 from ingest.profiles.stacks.call_sites import CallSite
-from ingest.releases.analysis.call_changes import HandlerChange, UncomparedHandler
+from ingest.releases.analysis.call_changes import HandlerChange, ScriptCosts, UncomparedHandler
 from ingest.releases.analysis.causes import causes, is_relocated
 from ingest.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
 from ingest.releases.analysis.function_signs import FunctionSigns, FunctionTotals, function_signs
@@ -118,6 +118,7 @@ class Comparison:
     memory: MemoryChange | None = None  #: set if the memory in use of a process changed, which decides the verdict
     not_compared: tuple[UncomparedHandler, ...] = ()
     limits: tuple[str, ...] = ()  #: see :attr:`CallComparison.limits`
+    scripts: tuple[ScriptCosts, ...] = ()
 
 
 def compare(left: Side, right: Side, smallest_change: float, by_shares: bool = False) -> Comparison:

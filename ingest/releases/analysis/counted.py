@@ -65,6 +65,7 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
         why_not_per_call=calls.problem,
         not_compared=calls.not_compared,
         limits=calls.limits,
+        scripts=calls.scripts,
     )
     if calls.changes is None and found.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD):
         return found

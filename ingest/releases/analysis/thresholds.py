@@ -206,3 +206,12 @@ MIN_MEMORY_BYTES: Final = 8 << 20
 MEMORY_NOISE_FACTOR: Final = 3.0
 #: The points of a process on one side. Fewer cannot show the noise.
 MIN_MEMORY_POINTS: Final = 3
+
+#: Scripts are judged from this many runs per side: three runs that all exceed three others do so by chance once in 20.
+MIN_RUNS: Final = 3
+#: The one-sided 5 % level of the rank test of runs, in standard deviations.
+RUN_RANK_DEVIATIONS: Final = 1.645
+#: The smallest change in a script's median time: as a fraction with fewer than ``MIN_CALLS`` runs, which may all have
+#: met a busy machine, and in nanoseconds, because the interpreter's start-up varies.
+MIN_FEW_RUNS_CHANGE: Final = 0.6
+MIN_RUN_CHANGE_NS: Final = 100e6
