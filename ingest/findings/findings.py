@@ -22,6 +22,9 @@ class FindingKind(StrEnum):
 
     SERVER = "server"  #: the server is unhealthy
     ALERT = "alert"  #: an alert is firing
+    STUCK = "stuck"  #: calls run far longer than usual
+    LIMIT = "limit"  #: a cgroup will soon reach its memory limit
+    DEATH = "death"  #: a process crashed or was killed
     RELEASE = "release"  #: a release got slower, or fails more often
     MEMORY = "memory"  #: memory in use grows steadily
     STALL = "stall"  #: an event loop is blocked again and again

@@ -14,6 +14,7 @@ from ingest.time_units import MS_PER_MINUTE
 class CheckKind(StrEnum):
     """The checks that read profiles, in the order in which they run."""
 
+    LIMITS = "limits"
     RELEASES = "releases"
     STALLS = "stalls"
     MEMORY = "memory"
@@ -24,6 +25,7 @@ class CheckKind(StrEnum):
 #: Each kind thus takes 1 % of the time, in equal parts per service, unless that would exceed the longest pause.
 _PAUSE_FACTOR: Final = 100
 LONGEST_PAUSE_MS: Final = {
+    CheckKind.LIMITS: 2 * MS_PER_MINUTE,
     CheckKind.RELEASES: 2 * MS_PER_MINUTE,
     CheckKind.STALLS: 5 * MS_PER_MINUTE,
     CheckKind.MEMORY: 20 * MS_PER_MINUTE,

@@ -102,3 +102,20 @@ RECOVERED_MINUTES: Final = 10
 
 #: A dismissed finding reappears when its severity grows by this factor.
 CLEARLY_WORSE: Final = 1.5
+
+#: How long a death is listed, so that one in the night is seen in the morning, and how late its report may arrive.
+#: What makes a call stuck is in :mod:`ingest.incidents.thresholds`, because pages and alerts use it too.
+DEATH_HOURS: Final = 12
+LATE_DEATH_MINUTES: Final = 60
+
+#: The periods in which growth towards a cgroup's memory limit is looked for. Each is divided into blocks.
+LIMIT_WINDOW_MINUTES: Final = (5, 10, 20, 40, 80)
+LIMIT_BLOCKS: Final = 5
+#: Growth is steady if each block rises by this fraction of the mean rise. A jump or a plateau does not.
+MIN_BLOCK_RISE: Final = 0.4
+#: The smallest growth in a period, as a fraction of the limit.
+MIN_LIMIT_GROWTH: Final = 0.03
+#: Growth is extrapolated for at most this many times its own length, so that a start-up raises no alarm.
+LIMIT_HORIZON_FACTOR: Final = 2.0
+#: From this fraction of the limit on, growth is reported even if memory was higher before.
+NEARLY_FULL: Final = 0.8

@@ -15,13 +15,16 @@ from ingest.findings.findings import Finding, FindingKind, Sparkline
 from ingest.findings.hours import HourlyProfiles, Hours
 from ingest.findings.load import judge_load
 from ingest.findings.memory import MemoryCheck
+from ingest.findings.memory_limit import judge_memory_limit
 from ingest.findings.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.findings.rollbacks import REPORTED_MS, judge_rollbacks, replacing, withdraw
 from ingest.findings.schedule import LONGEST_PAUSE_MS, SLICE_SECONDS, CheckKind, CheckRecord, due_services, has_elapsed
 from ingest.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.findings.stalls import StallCheck
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
+from ingest.incidents.reader import IncidentReader
 from ingest.profiles.call_types import STALLS
+from ingest.profiles.incidents import CGROUP_LIMIT, RESIDENT
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher
@@ -36,7 +39,6 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 _LATE_MS: Final = 5 * 60_000
 #: Hours of CPU usage that are read from profiles. Earlier hours are read from roll-ups.
 _RECENT_HOURS: Final = SENT_HOURS + STOPPED_HOURS
-_RESIDENT: Final = "inuse_resident_space"
 
 
 class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -49,6 +51,8 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     #: Separate from ``hourly``, because earlier versions could not decode ``hourly`` if it held stall findings.
     stalls: tuple[Finding, ...] = ()
     rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
+    limits: tuple[Finding, ...] = ()  #: likewise
+    incidents: tuple[Finding, ...] = ()  #: stuck calls and deaths, which are checked at every tick
     releases: dict[str, ReleaseAssessment] = {}
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
     checks: dict[str, dict[str, CheckRecord]] = {}  #: by kind and service
@@ -69,7 +73,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     def findings(self) -> list[Finding]:
         """All current findings."""
         releases = (finding for one in self.releases.values() for finding in one.findings)
-        return [*self.hourly, *self.stalls, *self.rollbacks, *releases]
+        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *releases]
 
     @property
     def failed(self) -> dict[str, list[str]]:
@@ -100,8 +104,8 @@ class _Sender:
     @property
     def memory(self) -> list[ProfileType]:
         """The types of memory in use. Resident memory is last, because it cannot name a function."""
-        found = (one for one in self.types if one.is_gauge and one.sample_unit == "bytes")
-        return sorted(found, key=lambda one: (one.sample_type == _RESIDENT, one.id))
+        gauges = (kind for kind in self.types if kind.is_gauge and kind.sample_unit == "bytes")
+        return sorted(gauges, key=lambda kind: (kind.sample_type == RESIDENT.sample_type, kind.id))
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +144,7 @@ class AttentionWatch:
         Raises QueryRejectedError and UnavailableError if the services cannot be listed.
         """
         senders, checks, is_behind = self._senders(tenant, release_label, now_ms), {}, False
-        runs = zip(CheckKind, (self._releases, self._stalls, self._memory, self._usage), strict=True)
+        runs = zip(CheckKind, (self._limits, self._releases, self._stalls, self._memory, self._usage), strict=True)
         for kind, run in runs:
             known = state.checks.get(kind, {})
             records = {one: known.get(one, CheckRecord()) for one in sorted(_to_check(kind, senders, state))}
@@ -172,6 +176,11 @@ class AttentionWatch:
                 sender.types.add(kind)
                 sender.releases.add(label_value(labels, release_label))
         return dict(found)
+
+    def _limits(self, scope: _Scope, state: AttentionState) -> AttentionState:
+        finding = judge_memory_limit(IncidentReader(self.querier), scope.tenant, scope.service, scope.now_ms)
+        others = [known for known in state.limits if known.subject != scope.service]
+        return msgspec.structs.replace(state, limits=_continued(filter(None, (*others, finding)), state.limits))
 
     def _releases(self, scope: _Scope, state: AttentionState) -> AttentionState:
         tenant, label, now_ms = scope.tenant, scope.release_label, scope.now_ms
@@ -217,6 +226,9 @@ class AttentionWatch:
 def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: AttentionState) -> set[str]:
     """Return the services that could get a finding of this kind, or that have one that may have to be removed."""
     match kind:
+        case CheckKind.LIMITS:
+            limited = {service for service, sender in senders.items() if CGROUP_LIMIT in sender.types}
+            return limited | {finding.subject for finding in state.limits}
         case CheckKind.RELEASES:
             listed = {one.service for one in state.releases.values() if one.finding or one.is_waiting}
             deployed = {service for service, one in senders.items() if len(one.releases - {""}) > 1}

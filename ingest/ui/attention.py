@@ -31,6 +31,9 @@ from ingest.wiring.findings import dismiss, get_attention, take_back
 _NAMES: Final = {
     FindingKind.SERVER: "server",
     FindingKind.ALERT: "alert",
+    FindingKind.STUCK: "stuck",
+    FindingKind.LIMIT: "limit",
+    FindingKind.DEATH: "died",
     FindingKind.RELEASE: "slower",
     FindingKind.MEMORY: "memory",
     FindingKind.STALL: "stall",

@@ -12,6 +12,7 @@ from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_
 from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import LABEL_METHOD, Handler, handler_of
+from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
@@ -23,6 +24,7 @@ from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.ui.charts import histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.incidents import running_panel
 from ingest.ui.line_table import LineTable, excerpt
 from ingest.ui.service_scope import ServiceScope
 
@@ -50,7 +52,10 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         return context
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
-    timeline = CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _MEASURES)
+    timeline, context["running"] = page.reader.querier.both(
+        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _MEASURES),
+        lambda: running_panel(scope, handler),
+    )
     stats = timeline.summary(scope.release)
     context["flame_address"] = scope.explore(
         sel, WALL_TIME if stats.total(Measure.DURATION) else scope.service.main_type
@@ -140,6 +145,10 @@ def _failures(
     first: dict[object, StackCost] = {}
     for one in costs:
         counts[first.setdefault((one.leaf, one.line), one)] += round(one.value)
+    ended_ns: Counter[object] = Counter()
+    if any(cost.leaf.function.startswith(ENDED_PREFIX) for cost in costs):
+        for cost in stack_costs(page.reader.stacks(sel, FAILURE_DURATION), CostKind.OTHER):
+            ended_ns[cost.leaf, cost.line] += round(cost.value) * cost.leaf.function.startswith(ENDED_PREFIX)
     rows, sources = [], SourceIndex(costs)
     for one, count in counts.most_common(_MAX_FAILURES):
         raised_at = next(iter(one.stack()[1:]), NO_SITE)
@@ -149,6 +158,7 @@ def _failures(
                 "error": one.leaf.function,
                 "site": line.site,
                 "raised_at": None if raised_at == line.site else raised_at,
+                "age": shown_duration(age_ns / count) if (age_ns := ended_ns[one.leaf, one.line]) else "",
                 "callers": line.callers,
                 "source": excerpt(line),
                 "may_have_source": line.site.file.endswith(".py"),

@@ -19,6 +19,7 @@ from ingest.api.http.compression import compress
 from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.rest.serializers import SelectorQuery
 from ingest.api.sources import check_complete
+from ingest.incidents.reader import IncidentReader
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.rollups import ROLLUPS
@@ -49,6 +50,11 @@ class FleetPage:
         """Runs the page's queries."""
         release_label = processes.get_limits(self.tenants[0]).release_label
         return PageReader(processes.get_querier(), get_call_reader(), release_label)
+
+    @property
+    def incidents(self) -> IncidentReader:
+        """Runs the page's queries for running calls, deaths and runs."""
+        return IncidentReader(self.reader.querier, self.reader.log.value)
 
     @cached_property
     def selection(self) -> Selection:

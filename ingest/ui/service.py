@@ -1,16 +1,20 @@
-"""The service page: charts and endpoints, with tabs for releases, queries and memory."""
+"""The service page: charts and endpoints, with tabs for releases, queries, memory, deaths and runs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
+from ingest.calls.kinds import CallKind
 from ingest.calls.measures import Measure
+from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import CALL_DURATION, QUERIES, QUERY_DURATION
+from ingest.profiles.incidents import DEATHS, RUNS
 from ingest.service_stats.activity import read_activity
 from ingest.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.service_stats.services import with_calls
@@ -23,12 +27,17 @@ from ingest.ui.charts import shown_time
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_cores, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.incidents import deaths_tab, recent_deaths, running_panel
 from ingest.ui.line_table import LineTable
+from ingest.ui.memory_extremes import limit_panel, peak_panel
 from ingest.ui.releases import releases_tab
+from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_scope import ServiceScope
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
 _WARM_UP: Final = 0.2
+#: The measure that the alert form proposes, by tab.
+_ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
 
 
 @require_safe
@@ -43,13 +52,21 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         return {}
     scope = replace(scope, service=with_calls(page.reader, scope.whole, [scope.service], by_handler=True)[0])
     types = scope.service.types
-    tabs: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {"overview": _overview, "releases": releases_tab}
+    is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}
+    tabs: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {"overview": partial(_overview, is_script=is_script)}
+    if RUNS in types.every:
+        tabs["runs"] = runs_tab
+    tabs["releases"] = releases_tab
     if QUERIES in types.every:
         tabs["queries"] = _queries
     if types.memory:
         tabs["memory"] = _memory
-    tab = page.given["tab"] if page.given.get("tab") in tabs else "overview"
-    alert = "memory" if tab == "memory" else "duration" if CALL_DURATION in types.every else "cpu"
+    if DEATHS in types.every:
+        tabs["deaths"] = deaths_tab
+    tab = page.given.get("tab", "")
+    if tab not in tabs:
+        tab = "runs" if is_script and is_between_runs(scope) else "overview"
+    alert = _ALERTS.get(tab, "duration" if CALL_DURATION in types.every else "cpu")
     return {
         **scope.context(),
         "tab": tab,
@@ -61,32 +78,41 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     }
 
 
-def _overview(scope: ServiceScope) -> dict[str, Any]:
+def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     """List the endpoints or, for a service whose profiler times no calls, the most expensive lines."""
-    reader, kind, stats = scope.page.reader, scope.service.main_type, scope.service.summary(scope.release)
+    reader, kind = scope.page.reader, scope.service.main_type
+    stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
         return {"endpoints": endpoint_rows(scope, with_verdicts=True)}
+    charts, running = reader.querier.both(
+        lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: running_panel(scope)
+    )
     context = {
-        "charts": [*_charts(scope), *_memory_chart(scope)],
+        "charts": charts,
+        "running": running,
+        "deaths": recent_deaths(scope),
+        "is_script": is_script,
         "has_calls": bool(stats.calls),
         "has_histogram": bool(stats.measured_calls(Measure.FAILURES)),
         "has_untimed": not all(kind.has_latency for kind in scope.service.kinds().values()),
         "has_memory": scope.service.memory is not None,
         "main_type": kind,
     }
-    if any(summary.total(Measure.DURATION) for summary in scope.service.handlers(scope.release).values()):
+    handlers = {} if is_script else scope.service.handlers(scope.release)
+    if any(summary.total(Measure.DURATION) for summary in handlers.values()):
         return context | {"endpoints": endpoint_rows(scope)}
     table = LineTable(scope, scope.now, kind, shown_share, (scope.release or "Share", scope.baseline))
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return context | {
         "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
-        "costs": cost_table(scope),
+        "costs": None if is_script else cost_table(scope),
         "table": table.of(read_shares(reader, scope.now, kind), before),
     }
 
 
-def _charts(scope: ServiceScope) -> Iterator[dict[str, Any]]:
-    charts, kind, stats = scope.charts(), scope.service.main_type, scope.service.summary("")
+def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
+    charts, kind = scope.charts(), scope.service.main_type
+    stats = CallSummary() if is_script else scope.service.summary("")
     if charts is None or kind.is_gauge:
         return
     # Without histograms, the chart shows the mean duration.
@@ -123,7 +149,11 @@ def _queries(scope: ServiceScope) -> dict[str, Any]:
 def _memory(scope: ServiceScope) -> dict[str, Any]:
     """Show the lines that hold memory at the end of the release's period, beside an early point of that period."""
     reader, service, grid = scope.page.reader, scope.service, TimeGrid.of(scope.service)
-    context: dict[str, Any] = {"charts": list(_memory_chart(scope))}
+    context: dict[str, Any] = {
+        "charts": list(_memory_chart(scope)),
+        "peak": peak_panel(scope),
+        "cgroup": limit_panel(scope),
+    }
     heap = service.types.heap
     activity = heap and read_activity(reader, replace(scope.now, profile_type=heap), [service.name])
     if not (heap and activity):

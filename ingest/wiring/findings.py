@@ -17,9 +17,11 @@ from ingest.adapters.read_path.priority import in_background
 from ingest.findings.alerts import alert_subject, charted_quantity, of_alerts
 from ingest.findings.current import of_inbox, of_server
 from ingest.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
+from ingest.findings.incidents import judge_incidents
 from ingest.findings.releases import WaitingRelease, waiting_releases
 from ingest.findings.watch import AttentionState, AttentionWatch
 from ingest.inbox.types import METRICS_PUSH, HourCount, Row
+from ingest.incidents.reader import IncidentReader
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
@@ -31,7 +33,7 @@ from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
-from ingest.wiring.metrics import get_comparer, get_metrics
+from ingest.wiring.metrics import get_comparer, get_duration_history, get_metrics
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
 
 log = structlog.get_logger(__name__)
@@ -64,6 +66,11 @@ def judge() -> None:
     except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
         return
+    for tenant, last_push_ms in tenants.items():
+        try:
+            _judge_incidents(tenant, last_push_ms)
+        except (QueryRejectedError, UnavailableError) as error:
+            log.warning("attention_not_judged", tenant=tenant, problem=str(error))
     with in_background(max_pause_seconds=settings.INGEST.tick_seconds / 2) as reads:
         for tenant, last_push_ms in tenants.items():
             try:
@@ -72,6 +79,18 @@ def judge() -> None:
                     attention_records.write_state(tenant, _tried(tenant, state, reads.monotonic))
             except UnavailableError as error:
                 log.warning("attention_not_judged", tenant=tenant, problem=str(error))
+
+
+def _judge_incidents(tenant: str, last_push_ms: int) -> None:
+    """Update the findings that cannot wait: stuck calls and deaths. The queries are short, and yield to no others."""
+    known, now_ms = attention_records.read_state(tenant).incidents, _now_ms()
+    # Without the inbox, a push is known only once it is in a block.
+    if not known and now_ms - last_push_ms > _FIRST_MS:
+        return
+    incidents = judge_incidents(IncidentReader(processes.get_querier()), get_duration_history(), tenant, known, now_ms)
+    if incidents != known:  # the state is read again, because another worker may have analysed the tenant meanwhile
+        state = attention_records.read_state(tenant)
+        attention_records.write_state(tenant, msgspec.structs.replace(state, incidents=incidents))
 
 
 def _pause_ms() -> int:

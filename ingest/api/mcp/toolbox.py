@@ -15,6 +15,7 @@ from ingest.api.mcp.calls import CostPerCall, cost_per_call
 from ingest.api.mcp.comparison import Compare, compare
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
+from ingest.api.mcp.incidents import IncidentArguments, process_deaths, running_calls, script_runs
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
 from ingest.api.mcp.services import ListServices, list_services
 from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder
@@ -71,6 +72,27 @@ TOOLS: Final = (
         "which route is expensive, and whether it got slower or is called more often.",
         CostPerCall,
         cost_per_call,
+    ),
+    Tool(
+        "running_calls",
+        "Running and stuck calls",
+        "Lists the requests and tasks running at the end of the range, with their ages and lines. Use it for hangs.",
+        IncidentArguments,
+        running_calls,
+    ),
+    Tool(
+        "process_deaths",
+        "Why processes died",
+        "Lists crashed or killed processes, with the cause, the last stack, the running calls and the memory.",
+        IncidentArguments,
+        process_deaths,
+    ),
+    Tool(
+        "script_runs",
+        "Runs of scripts",
+        "Lists the runs of scripts and batch jobs, with outcome, duration, CPU time, queries and peak memory.",
+        IncidentArguments,
+        script_runs,
     ),
     Tool(
         "top_functions",

@@ -58,8 +58,8 @@ class AttentionView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the findings that need attention.
 
-        Findings cover firing alerts, slower releases, memory leaks, event-loop stalls, unusual load, rejected pushes,
-        silent services and server problems.
+        Findings cover firing alerts, stuck calls, deaths of processes, slower releases, memory leaks and limits,
+        event-loop stalls, unusual load, rejected pushes, silent services and server problems.
         """
         found = get_attention(self.tenant(), caller_of(request._request).name)
         return self.shown(

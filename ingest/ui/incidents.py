@@ -1,0 +1,100 @@
+"""The panels of running calls and of deaths on the service and endpoint pages."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from ingest.incidents.deaths import Death, read_death_report, read_deaths, read_last_stack
+from ingest.incidents.running import RunningCalls, read_running, with_lines
+from ingest.incidents.stacks import CodeStack
+from ingest.profiles.calls import Handler
+from ingest.profiles.incidents import DEATHS, RUNNING_CALLS
+from ingest.profiles.processes import process_title
+from ingest.service_stats.reader import narrowed
+from ingest.text.units import elapsed
+from ingest.ui.figures import as_datetime, shown_bytes, shown_duration
+from ingest.ui.service_scope import ServiceScope
+from ingest.wiring.metrics import get_duration_history
+
+_MAX_HANDLERS, _MAX_LINES, _MAX_THREADS = 10, 5, 20
+#: The stacks of younger calls are a random sample, which the line table shows better, and are not worth a query.
+_MIN_LOCATED_SECONDS: Final = 1
+#: How many deaths the overview lists with their lines, and how many their own tab lists.
+_MAX_RECENT_DEATHS, _MAX_DEATHS = 3, 50
+
+
+def running_panel(scope: ServiceScope, handler: Handler | None = None) -> dict[str, Any]:
+    """Return the calls of all releases that are running at the end of the range, or nothing if none is reported."""
+    if RUNNING_CALLS not in scope.service.types.every or scope.service.has_stopped:
+        return {}
+    reader, sel = scope.page.incidents, narrowed(scope.whole, *(handler.exact_matchers if handler else ()))
+    running = read_running(reader, get_duration_history(), sel)
+    listed = with_lines(reader, sel, running[:_MAX_HANDLERS], _MIN_LOCATED_SECONDS)
+    return {
+        "calls": sum(calls.calls for calls in running),
+        "stuck": sum(calls.stuck for calls in running),
+        "rows": [_running_row(scope, calls) for calls in listed],
+        "omitted": len(running) - len(listed),
+    }
+
+
+def _running_row(scope: ServiceScope, calls: RunningCalls) -> dict[str, Any]:
+    lines = calls.lines[:_MAX_LINES]
+    return {
+        "handler": calls.handler,
+        "address": scope.endpoint(calls.handler),
+        "calls": calls.calls,
+        "stuck": calls.stuck,
+        "is_stream": calls.oldest.is_stream,
+        "age": _shown_age(calls.oldest.age_seconds),
+        "usual": shown_duration(calls.limit.usual_ns) if calls.stuck and calls.limit.usual_ns else "",
+        "stack": lines[0].stack if lines else CodeStack(),
+        "lines": [(line, _shown_age(line.age_seconds), process_title(line.process)) for line in lines],
+        "unlisted": calls.calls - sum(line.calls for line in lines),
+    }
+
+
+def _shown_age(seconds: int) -> str:
+    return elapsed(seconds) if seconds else "< 1 s"
+
+
+def recent_deaths(scope: ServiceScope) -> dict[str, Any]:
+    """Return the latest deaths in the range, or nothing if there are none."""
+    reader, sel = scope.page.incidents, scope.whole
+    deaths = read_deaths(reader, sel) if DEATHS in scope.service.types.every else []
+    rows = [_death_row(scope, death, read_last_stack(reader, sel, death)) for death in deaths[:_MAX_RECENT_DEATHS]]
+    return {"count": len(deaths), "rows": rows, "has_lines": True, "address": scope.link(tab="deaths")} if rows else {}
+
+
+def deaths_tab(scope: ServiceScope) -> dict[str, Any]:
+    """List the deaths, and show all that is known about the one in the URL, or else about the latest."""
+    deaths = read_deaths(scope.page.incidents, scope.whole)
+    if not deaths:
+        return {}
+    chosen = next((death for death in deaths if death.id == scope.page.given.get("death")), deaths[0])
+    report = read_death_report(scope.page.incidents, scope.whole, chosen)
+    rows = [_death_row(scope, death) | {"is_chosen": death is chosen} for death in deaths[:_MAX_DEATHS]]
+    return {
+        "deaths": {"count": len(deaths), "rows": rows},
+        "death": _death_row(scope, chosen, report.stack),
+        "running_calls": report.running_calls,
+        "interrupted": [(calls, shown_duration(calls.age_ns)) for calls in report.calls[:_MAX_THREADS]],
+        "threads": report.threads[:_MAX_THREADS],
+        "thread_count": sum(count for _, count in report.threads),
+        "resident": shown_bytes(report.memory.resident),
+        "limit": report.memory.limit and shown_bytes(report.memory.limit),
+        "holders": [(site, shown_bytes(size)) for site, size in report.memory.lines],
+    }
+
+
+def _death_row(scope: ServiceScope, death: Death, stack: CodeStack | None = None) -> dict[str, Any]:
+    return {
+        "at": as_datetime(death.time_ms),
+        "cause": death.cause,
+        "process": process_title(death.process),
+        "release": dict(death.process).get(scope.page.reader.release_label, ""),
+        "handler": death.handler,
+        "handler_address": death.handler and scope.endpoint(death.handler, show="failed"),
+        "stack": stack,
+        "address": scope.link(tab="deaths", death=death.id),
+    }

@@ -1,0 +1,68 @@
+"""The part of the memory tab that shows the peak of single processes, and how close cgroups are to their limits."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from ingest.incidents.memory import CgroupMemory, read_cgroups, read_peak
+from ingest.incidents.reader import upload_at
+from ingest.profiles.incidents import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
+from ingest.profiles.processes import host_of, process_title
+from ingest.profiles.stacks.call_sites import call_sites
+from ingest.service_stats.timelines import TimeGrid
+from ingest.time_units import MS_PER_MINUTE
+from ingest.ui.figures import as_datetime, shown_bytes, shown_share
+from ingest.ui.service_scope import ServiceScope
+
+_MAX_LINES: Final = 5
+#: A cgroup is current if it was reported this shortly before the end.
+_LATEST_MS: Final = 3 * MS_PER_MINUTE
+
+
+def peak_panel(scope: ServiceScope) -> dict[str, Any]:
+    """Return the most memory that one process had in the range, with the lines that held it if they are known."""
+    reader, types = scope.page.incidents, scope.service.types
+    kind = HEAP_PEAK if HEAP_PEAK in types.every else types.heap or types.memory
+    peak = kind and read_peak(reader, scope.now, kind)
+    if not (kind and peak):
+        return {}
+    snapshot = upload_at(scope.now, peak.process, peak.time_ms)
+    lines = [] if kind == RESIDENT else call_sites(reader.profile(snapshot, kind)).most_common(_MAX_LINES)
+    return {
+        "size": shown_bytes(peak.size),
+        "at": as_datetime(peak.time_ms),
+        "process": process_title(peak.process),
+        "is_between_uploads": kind == HEAP_PEAK,
+        "holders": [(site, shown_bytes(size)) for site, size in lines],
+    }
+
+
+def limit_panel(scope: ServiceScope) -> dict[str, Any]:
+    """Return the usage of the cgroup that is closest to its limit, and a chart of the fullest cgroup at each time."""
+    if CGROUP_LIMIT not in scope.service.types.every:
+        return {}
+    reader, grid, charts = scope.page.incidents, TimeGrid.of(scope.service), scope.charts()
+    # The service's period ends within a step, so its last uploads may be a little later.
+    end_ms = min(scope.whole.end_ms, scope.service.end_ms + _LATEST_MS // 2)
+    latest = read_cgroups(reader, replace(scope.whole, start_ms=end_ms - _LATEST_MS, end_ms=end_ms), 1)
+    if not latest:
+        return {}
+    fullest, whole_steps = latest[0], replace(scope.whole, start_ms=grid.start_ms, end_ms=grid.end_ms - 1)
+    shares = _fullest(read_cgroups(reader, whole_steps, grid.step_ms), grid) if charts else []
+    return {
+        "share": shown_share(fullest.share),
+        "usage": shown_bytes(fullest.usage.values[-1]),
+        "limit": shown_bytes(fullest.limit),
+        "host": host_of(fullest.usage.labels),
+        "chart": charts and charts.chart("Share of the memory limit", {"": shares}, shown_share),
+    }
+
+
+def _fullest(cgroups: list[CgroupMemory], grid: TimeGrid) -> list[float | None]:
+    shares: dict[int, float] = {}
+    for cgroup in cgroups:
+        steps = ((cgroup.usage.times_ms - grid.start_ms) // grid.step_ms).tolist()
+        for step, share in zip(steps, (cgroup.usage.values / cgroup.limits).tolist(), strict=True):
+            shares[step] = max(share, shares.get(step, 0.0))
+    return [shares.get(step) for step in range(grid.steps)]

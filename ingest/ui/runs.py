@@ -1,0 +1,72 @@
+"""The service page's tab for scripts: their runs, and the line table of one run beside the previous run."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from ingest.incidents.runs import ScriptRun, previous_run, read_failure_stack, read_runs
+from ingest.profiles.call_types import BACKLOG_WALL
+from ingest.profiles.incidents import RUNS
+from ingest.profiles.processes import host_of
+from ingest.service_stats.line_queries import read_breakdown
+from ingest.service_stats.stack_costs import StackCost
+from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
+from ingest.ui.line_table import LineTable
+from ingest.ui.service_scope import ServiceScope
+
+_MAX_RUNS: Final = 20
+_FIGURES: Final = {"duration": "Duration", "cpu": "CPU time", "queries": "Queries", "peak": "Peak memory"}
+
+
+def is_between_runs(scope: ServiceScope) -> bool:
+    """Return whether a service has sent nothing since a run ended. Otherwise its live profiles show it better."""
+    since_ms, _ = scope.service.activity.totals[-1][0]
+    return bool(scope.page.incidents.rows(replace(scope.whole, start_ms=since_ms), (RUNS,), ())[0])
+
+
+def runs_tab(scope: ServiceScope) -> dict[str, Any]:
+    """Show the run in the URL, or else the latest."""
+    reader, sel = scope.page.incidents, scope.whole
+    if not (runs := read_runs(reader, sel)):
+        return {}
+    chosen = next((run for run in runs if run.id == scope.page.given.get("run")), runs[0])
+    previous = previous_run(reader, sel, chosen, runs)
+    row, earlier = _row(scope, chosen), _row(scope, previous) if previous else {}
+    table = LineTable(
+        scope, chosen.selection(sel), BACKLOG_WALL, shown_duration, ("This run", "Previous"), is_per_call=True
+    )
+    # Old failures stay reachable, however often the script has run since.
+    failed = [run for run in runs if run.failure]
+    listed = sorted({*runs[:_MAX_RUNS], *failed[:_MAX_RUNS], chosen}, key=lambda run: -run.end_ms)
+    return {
+        "run": row,
+        "previous": earlier,
+        "figures": [(name, title, row[name], earlier.get(name)) for name, title in _FIGURES.items()],
+        "failure_stack": read_failure_stack(reader, sel, chosen),
+        "table": table.of(_costs(scope, chosen), _costs(scope, previous) if previous else []),
+        "runs": [_row(scope, run) | {"is_chosen": run is chosen} for run in listed],
+        "run_count": len(runs),
+        "failed_count": len(failed),
+    }
+
+
+def _costs(scope: ServiceScope, run: ScriptRun) -> list[StackCost]:
+    return read_breakdown(scope.page.reader, run.selection(scope.whole), run.summary).costs
+
+
+def _row(scope: ServiceScope, run: ScriptRun) -> dict[str, Any]:
+    return {
+        "script": run.script,
+        "start": as_datetime(run.start_ms),
+        "host": host_of(run.labels),
+        "release": dict(run.labels).get(scope.page.reader.release_label, ""),
+        "outcome": run.outcome,
+        "has_failed": bool(run.failure),
+        "duration": shown_duration(run.duration_ns),
+        "cpu": shown_duration(run.cpu_ns),
+        # A run whose database driver is not instrumented has no queries either.
+        "queries": shown_number(run.queries or None),
+        "peak": shown_bytes(run.peak_bytes or None),
+        "address": scope.link(tab="runs", run=run.id),
+    }
