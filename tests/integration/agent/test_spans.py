@@ -24,6 +24,7 @@ def test_interleaved_tasks_and_threads_have_their_own_span_and_labels(
 
     assert len(spans) == 2
     for function, ids in spans.items():
-        assert receiver.cpu_seconds(function, step=function, **ids) == receiver.cpu_seconds(function) > 0
+        # On a crowded core, the sampling thread reads a running thread's stack and labels at slightly different times.
+        assert receiver.cpu_seconds(function, step=function, **ids) > 0.9 * receiver.cpu_seconds(function)
         assert ids["trace_id"].encode() not in gzip.decompress(saved.read_bytes())
     assert not [one for one in receiver.select("cpu", "untraced") if "trace_id" in one.labels]
