@@ -18,6 +18,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import NoReturn
 
+from ingest.cli.init_process import fork_program
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
@@ -53,6 +54,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
         parser.error(str(error))
     if (executable := _find_executable(command[0])) is None:
         sys.exit(f"Error: {command[0]}: No such file or directory")
+    ends_container, init = os.getpid() == 1, fork_program() if options.init else None
     if flag := isolating_flag(command, _shebang(executable)):
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
@@ -60,7 +62,11 @@ def run(arguments: Sequence[str]) -> NoReturn:
         # Workers that a server spawns have another command line.
         if not _variable("PHLARE_AGENT_PACKAGES") and (package := application_package(command)).isidentifier():
             settings["PHLARE_AGENT_PACKAGES"] = package
-        _start_profiling(settings, service, output, is_wrapper=unwrap(command) != command)
+        run_options = {"service": service, "output": output, "is_wrapper": unwrap(command) != command}
+        address = _start_profiling(settings, run_options | {"ends_container": ends_container})
+        if init is not None and address:
+            with suppress(OSError):
+                init.connect(f"\0{address}")
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)
     try:
@@ -91,6 +97,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
     add("--sql", action="store_true", help="Also send SQL statements, with all literals removed.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
+    add(
+        "--init",
+        action="store_true",
+        help="Stay as the program's parent, like tini: forward signals, reap orphans, and exit after the last upload. "
+        "For a container's main process.",
+    )
     add("--url", help="URL of the server (PHLARE_URL). Default: the server running on this machine.")
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
     add("--tenant", help="Tenant id, if multi-tenancy is on (PHLARE_TENANT).")
@@ -174,12 +186,14 @@ def _shebang(path: str) -> list[str]:
     return []
 
 
-def _start_profiling(settings: dict[str, str], service: str, output: str, is_wrapper: bool) -> None:
-    """Start the uploader and prepare the environment; if that fails, the program runs without the profiler."""
+def _start_profiling(settings: dict[str, str], run_options: dict[str, object]) -> str:
+    """Start the uploader, prepare the environment, and return the uploader's address.
+
+    If that fails, the address is empty, and the program runs without the profiler.
+    """
     address = protocol.ADDRESS_PREFIX + os.urandom(8).hex() + protocol.file_id(2)
     secret = os.urandom(protocol.SECRET_BYTES // 2).hex()
-    run_options = {"pid": os.getpid(), "service": service, "start_ns": time.time_ns()}
-    run_options |= {"output": output, "is_wrapper": is_wrapper}
+    run_options = run_options | {"pid": os.getpid(), "start_ns": time.time_ns()}
     # Through a fork, so that the program neither waits for the uploader's interpreter nor becomes its parent.
     if (child := os.fork()) == 0:
         try:
@@ -192,12 +206,13 @@ def _start_profiling(settings: dict[str, str], service: str, output: str, is_wra
             os._exit(1)
     with suppress(ChildProcessError):  # SIGCHLD is ignored
         if os.waitpid(child, 0)[1]:
-            return
+            return ""
     if "PHLARE_AGENT_TOKEN" in settings:
         os.environ.pop("PHLARE_AGENT_TOKEN_FILE", None)
     os.environ.update(settings)
     os.environ[protocol.UPLOADER_VARIABLE] = f"{address} {secret}"
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*injected.__path__, _inherited_python_path()]))
+    return address
 
 
 def _inherited_python_path() -> str:

@@ -104,6 +104,15 @@ def hook_task_names(task_type: type, on_rename: Callable[[Any], None], /) -> boo
 def ignore_sigterm() -> None:
     """Ignore SIGTERM, because the process is about to exit."""
 
+def hook_fatal_signals() -> None:
+    """Log the stack of a thread that crashes, for each such signal that still has its default action."""
+
+def hook_exit() -> bool:
+    """Prepare :func:`send_exit_status`; return whether the C library passes the status to exit handlers."""
+
+def send_exit_status(connection: int, timeout_ms: int, /) -> None:
+    """When the process exits, send its status as one byte and wait for a response. Takes over the descriptor."""
+
 def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""
 

@@ -5,6 +5,7 @@ Errors never propagate to the profiled program. The first error is reported, and
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]
 import atexit
 import os
 import sys
@@ -13,12 +14,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from importlib import import_module
+from types import FrameType
 from typing import Any, NoReturn
 
-from phlareweb.agent.calls import Call
+from phlareweb.agent.calls import Call, failure_stack
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import Channel, report_once
-from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.delivery.profiles import LabelPairs, Stack
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
@@ -109,14 +111,22 @@ class ProcessProfiler:
         self.pause()
         return was_running and self._channel.flush(is_stopped=True)
 
-    def _exit(self) -> None:
-        """Send the last samples to the uploader.
+    def _exit(self, status: int | None = None) -> None:
+        """Send the last samples and, if it can be known, the exit status to the uploader.
 
         A master process that was never sampled still waits for the upload of its workers' samples.
         """
         with suppress(KeyboardInterrupt):
+            send_later = self._recorder.send_exit_status if self._recorder and self.is_running else None
             self._stop_recorder()
-            self._channel.close()
+            exception: Stack = ()
+            if status is None and (error := _uncaught_exception()) is not None:
+                status = -_signal.SIGINT if isinstance(error, KeyboardInterrupt) else 1
+                exception = tuple([(str(name), str(file), line) for name, file, line in failure_stack(error)])
+            if status is None and send_later is not None and self._channel.may_be_run:
+                self._channel.close_later(send_later)
+            else:
+                self._channel.close(status, exception)
 
     def pause(self) -> None:
         """Stop sampling and end the profiler's threads, until the next call of :meth:`ensure_started`."""
@@ -180,7 +190,7 @@ class ProcessProfiler:
             try:
                 if self.is_running and isinstance(status, int):
                     recorder.prepare_hard_exit()
-                    self._exit()
+                    self._exit(status & 0xFF)
             finally:
                 exit_now(status)
 
@@ -197,7 +207,20 @@ class ProcessProfiler:
         threading.Thread._set_ident = _set_ident  # type: ignore[attr-defined]
 
     def _after_fork(self) -> None:
-        # `subprocess` runs these hooks for a `preexec_fn`, just before exec.
-        caller = sys._getframe().f_back
-        if self._has_started and (caller is None or caller.f_globals.get("__name__") != "subprocess"):
+        if self._has_started and not _precedes_exec(sys._getframe().f_back):
             self.ensure_started()
+
+
+def _precedes_exec(caller: FrameType | None) -> bool:
+    """Return whether a fork is ``subprocess``'s, which runs the hooks for a ``preexec_fn``, or its copy's in gevent."""
+    while caller is not None and caller.f_globals.get("__name__") == "gevent.os":
+        caller = caller.f_back
+    return caller is not None and caller.f_globals.get("__name__") in ("subprocess", "gevent.subprocess")
+
+
+def _uncaught_exception() -> BaseException | None:
+    """Return the exception that is ending the interpreter. Test runners and prompts also set ``sys.last_value``."""
+    error = getattr(sys, "last_value", None)
+    if not isinstance(error, BaseException) or hasattr(sys, "ps1"):
+        return None
+    return error if error.__traceback__ is not None and error.__traceback__.tb_frame.f_back is None else None

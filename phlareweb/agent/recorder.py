@@ -34,6 +34,9 @@ class Recorder(ABC):
     #: Returns the stack that called the caller, as a value for ``queries.awaiting``.
     call_site: Callable[[], object]
 
+    #: ``_native.send_exit_status``, if it works in this process.
+    send_exit_status: Callable[[int, int], None] | None = None
+
     @abstractmethod
     def start(self) -> None:
         """Start recording. Raises OSError."""

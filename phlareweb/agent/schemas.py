@@ -29,7 +29,9 @@ CALL_BACKLOG = ProfileSchema(
 )
 #: One snapshot per upload. It is no gauge, because the server would extend it over the uploads that have no calls.
 RUNNING_CALLS = ProfileSchema("running_calls", (("samples", _COUNT),))
-DEATHS = ProfileSchema("process_deaths", (("deaths", _COUNT), ("last_stacks", _COUNT)))
+DEATHS = ProfileSchema(
+    "process_deaths", (("deaths", _COUNT), ("last_stacks", _COUNT), ("running_calls", _COUNT), ("call_age", _NS))
+)
 RUNS = ProfileSchema(
     "runs", (("runs", _COUNT), ("duration", _NS), ("run_cpu", _NS), ("queries", _COUNT), ("peak_memory", _BYTES))
 )

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from collections.abc import Callable
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Mapping, Sequence
 
 from phlareweb.agent import schemas
 from phlareweb.agent.decoding import events
@@ -20,12 +20,16 @@ from phlareweb.agent.decoding.events import (
     SamplerEvent,
 )
 from phlareweb.agent.decoding.heap import SampledHeap
+from phlareweb.agent.decoding.latest_stacks import LatestStacks
+from phlareweb.agent.decoding.ring import CallSlot
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.wall_time import most_specific
-from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
+from phlareweb.agent.delivery.endings import LastStacks
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
-from phlareweb.agent.schemas import SamplesBySchema, add_sample
+from phlareweb.agent.delivery.running_calls import RunningCall
+from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
 
 #: A request gets its route only after its first samples. An interval therefore waits until its calls have ended, but
@@ -48,6 +52,7 @@ class EventAggregator:
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
         self._profiles: SamplesBySchema = defaultdict(dict)
         self._with_tasks: set[CallName] = set()  #: the handlers whose tasks have been sampled
+        self._latest = LatestStacks()
         self._first_ns = self._start_ns = self._end_ns = 0
 
     def feed(self, log: bytes) -> None:
@@ -65,15 +70,56 @@ class EventAggregator:
             self._add_next_interval()
         self._settle_cpu_time(is_last=True)
 
-    def finish(self, now_ns: int) -> None:
-        """Add the events after the last interval, which a process leaves if it is killed or calls exec."""
+    def running_calls(self, slots: Sequence[CallSlot]) -> dict[int, RunningCall]:
+        """Return the calls of the slots that will be counted, by id. Read the slots before feeding the log."""
+        ids = {slot.call for slot in slots}
+        self._latest.retain(ids)
+        for interval in (*[waiting for waiting, _ in self._waiting], self._decoder.current) if ids else ():
+            self._latest.add(interval.events, ids)
+        stacks: dict[int, Stack] = {}
+        # Samples name only the innermost call, which has the highest id. The enclosing calls are at the same stack.
+        for slot in sorted(slots, reverse=True):
+            if stack := stacks.get(slot.call) or self._latest.of(slot.call):
+                stacks[slot.call] = stack
+                stacks.setdefault(slot.parent, stack)
+        return {
+            slot.call: RunningCall(labels, slot.start_ns, stacks.get(slot.call, (schemas.NOT_SAMPLED,)))
+            for slot in slots
+            if (labels := self._definitions.get(slot.labels))
+        }
+
+    def finish(self, now_ns: int, slots: Sequence[CallSlot] = (), failures: Mapping[int, Stack] | None = None) -> None:
+        """Add the events after the last interval, which a process leaves if it is killed or calls exec.
+
+        ``slots`` has the calls that were still running. If ``failures`` is given, the process has ended: they are then
+        counted, and those that it lists have failed.
+        """
         interval = self._decoder.current
+        _estimate_cpu_times(interval)
+        if failures is not None:
+            interval.calls |= _ends_of(slots, now_ns)
+            interval.failures |= failures
         if interval.events or interval.calls or interval.queries:
             previous_ns = self._waiting[-1][0].end_ns if self._waiting else self._end_ns
             interval.end_ns = min(now_ns, previous_ns + 10**9)
-            _estimate_cpu_times(interval)
             self._waiting.append((interval, self._calls.preview(interval)))
         self.flush()
+        self._calls.report_inherited({slot.call for slot in slots})
+
+    def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
+        """Return where each thread was last seen. Call this after :meth:`finish`, when all threads have names."""
+
+        def key(event: SamplerEvent) -> SampleKey:
+            return event.stack or (schemas.NO_PYTHON_FRAME,), running[
+                event.call
+            ].labels if event.call in running else ()
+
+        names, crash = self._labeller.thread_names, self._decoder.crash
+        threads = []
+        for event in sorted(self._decoder.last_wall_samples, key=lambda event: names.get(event.thread) != "MainThread"):
+            stack, labels = key(event)
+            threads.append((stack, (*labels, ("thread", names.get(event.thread, "unnamed")))))
+        return LastStacks(threads, None if crash is None else key(crash))
 
     def take(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
         """Return the profiles since the last call.
@@ -104,6 +150,8 @@ class EventAggregator:
             self._first_ns = self._start_ns = interval.end_ns
         self._end_ns = max(self._end_ns, interval.end_ns)
         self._calls.open_interval(interval, unfinished, [later for later, _ in self._waiting])
+        if unfinished:
+            self._latest.add(interval.events, unfinished)
         by_kind: defaultdict[int, list[SamplerEvent]] = defaultdict(list)
         for event in interval.events:
             by_kind[_INTERLEAVED_WITH.get(event.kind, event.kind)].append(event)
@@ -125,8 +173,8 @@ class EventAggregator:
             stack, labels = self._labeller.key_with_span(event)
             if event.detail:
                 stack = (schemas.GARBAGE_COLLECTION, *event.stack)
-            meter = self._calls.labels_of(self._calls.name_of(event.reference))
-            self._cpu.add_sample(event.thread, (stack, labels), max(event.weight, 1), meter)
+            key = stack, labels + self._calls.state_of(event.call)
+            self._cpu.add_sample(event.thread, key, max(event.weight, 1), self._calls.meter_of(event.reference))
             self._calls.add_cpu_sample(event, stack)
 
     def _add_native_samples(self, samples: list[SamplerEvent]) -> None:
@@ -202,18 +250,36 @@ class EventAggregator:
             self._profiles[schemas.EXCEPTIONS].setdefault(key, [0])[0] += event.weight
 
     def _add_queries(self, interval: Interval) -> None:
-        groups: defaultdict[tuple[int, int, int, CallName], list[int]] = defaultdict(list)
-        name_of = self._calls.name_of
+        groups: defaultdict[tuple[int, int, int, CallName, int], list[int]] = defaultdict(list)
+        name_of, long_calls = self._calls.name_of, self._calls.long_calls()
         for query in interval.queries:
-            groups[query[REFERENCE], query[COUNT], query[LABELS], name_of(query[CALL_ID])].append(query[VALUE])
-        for (sites, statement, labels, call), durations in groups.items():
+            long_call = query[CALL_ID] if query[CALL_ID] in long_calls else 0
+            groups[query[REFERENCE], query[COUNT], query[LABELS], name_of(query[CALL_ID]), long_call].append(
+                query[VALUE]
+            )
+        for (sites, statement, labels, call, long_call), durations in groups.items():
             stack, awaiting = interval.sites[sites]
             if awaiting:
                 stack = cut(stack + awaiting)
             if statement:
                 stack = ((self._definitions[statement], schemas.SQL_FILE, 0), *stack)
-            key = stack or (schemas.NO_PYTHON_FRAME,), self._labeller.of_work(labels, call)
+            stack = stack or (schemas.NO_PYTHON_FRAME,)
+            if long_call:
+                self._calls.add_long_queries(long_call, stack, durations)
+            key = stack, self._labeller.of_work(labels, call) + self._calls.state_of(long_call)
             add_sample(self._profiles[schemas.QUERIES], key, len(durations), sum(durations))
+
+
+def _ends_of(slots: Sequence[CallSlot], now_ns: int) -> dict[int, events.Header]:
+    """Return the events that the calls would have logged if they had ended now."""
+    ages = {slot.call: max(now_ns - slot.start_ns, 0) for slot in slots}
+    nested = Counter({slot.call: slot.nested_ns for slot in slots})
+    for slot in slots:
+        nested[slot.parent] += ages[slot.call] if slot.labels else 0
+    return {
+        call: (events.CALL, 0, 0, 0, 0, 0, call, labels, outer_labels, ages[call], 0, min(nested[call], ages[call]))
+        for call, labels, outer_labels, *_ in slots
+    }
 
 
 def _estimate_cpu_times(interval: Interval) -> None:

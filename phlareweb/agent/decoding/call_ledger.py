@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Mapping
 from functools import cache
 from operator import itemgetter
 from typing import Any
 
 from phlareweb.agent import schemas
-from phlareweb.agent.decoding.attribution import CpuAttribution
+from phlareweb.agent.decoding.attribution import CpuAttribution, divide
 from phlareweb.agent.decoding.events import (
     CALL_ID,
     CALL_LABELS,
@@ -25,11 +25,13 @@ from phlareweb.agent.decoding.events import (
 )
 from phlareweb.agent.decoding.exemplars import MAX_EXEMPLARS_PER_HANDLER, Exemplar, ExemplarSelector
 from phlareweb.agent.decoding.wall_time import WallAttribution
+from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.backlog import Backlog
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
 from phlareweb.agent.labels import with_defaults
-from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
+from phlareweb.agent.schemas import STILL_RUNNING, SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import NO_SPAN
 
 #: The definitions of a call's own labels and of its enclosing calls' labels.
@@ -38,6 +40,7 @@ _NO_NAME = (0, 0)
 #: A call that no event has mentioned for this many intervals is assumed to be abandoned.
 _MAX_SILENT_INTERVALS = 600
 _MAX_STACKS_PER_CALL = 500
+_MAX_CPU_STACKS = 10_000
 
 _name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
 _group_of = itemgetter(CALL_LABELS, OUTER_LABELS, THREAD, DETAIL)
@@ -67,11 +70,29 @@ class _SampledCall:
         self.span = max(self.span, span)
 
 
+class _LongCall:
+    """What has been reported of a call under the label ``STILL_RUNNING``."""
+
+    def __init__(self) -> None:
+        self.backlog = Backlog()
+        self.cpu_weights: Counter[Stack] = Counter()
+        self.cpu_ns = 0
+
+    def samples(self, labels: LabelPairs) -> Samples:
+        weights = self.cpu_weights or {(schemas.NOT_SAMPLED,): 1}
+        for stack, cpu_ns in zip(weights, divide(self.cpu_ns, list(weights.values())), strict=True):
+            self.backlog.add(stack, backlog.CPU, cpu_ns)
+        return self.backlog.labelled(labels)
+
+
 class CallLedger:
     """Builds the profiles of calls, and knows the labels that each call ends with.
 
     :meth:`preview` gets each interval as soon as it is decoded. Later, each interval is added in three steps:
     :meth:`open_interval`, its samples, and :meth:`close_interval`.
+
+    The work of a call whose end is not in sight gets the label ``STILL_RUNNING``, which keeps it out of the means of
+    finished calls. It is reported again as ``CALL_BACKLOG`` when the call is counted.
     """
 
     def __init__(self, definitions: Mapping[int, Any], random_bytes: Callable[[int], bytes]) -> None:
@@ -88,6 +109,8 @@ class CallLedger:
         self.name_of: Callable[[int], CallName] = self._names.__getitem__
         self._sampled: defaultdict[int, _SampledCall] = defaultdict(_SampledCall)
         self._metered_ns: dict[int, int] = {}
+        self._long: defaultdict[int, _LongCall] = defaultdict(_LongCall)
+        self._backlog: Samples = {}
         self._intervals = 0
         self._totals, self._wall, self._exemplars = CallTotals(), WallAttribution(), ExemplarSelector(random_bytes)
 
@@ -111,8 +134,30 @@ class CallLedger:
             self._names.update(names)
             self._running |= dict.fromkeys(names, self._intervals)
 
+    def long_calls(self) -> set[int]:
+        """Return the calls whose end is not in sight."""
+        return {call for call in self._running if call not in self._ended}
+
+    def state_of(self, call: int) -> LabelPairs:
+        """Return ``STILL_RUNNING`` for a call whose end is not in sight, or else no labels."""
+        return STILL_RUNNING if call in self._running and call not in self._ended else ()
+
+    def meter_of(self, call: int) -> LabelPairs:
+        """Return the labels under which ``CpuAttribution`` gets the time and the samples of a call's meter."""
+        return self.labels_of(self.name_of(call)) + self.state_of(call)
+
+    def add_long_queries(self, call: int, stack: Stack, durations_ns: list[int]) -> None:
+        """Note queries that were reported as ``STILL_RUNNING``."""
+        self._long[call].backlog.add(stack, backlog.QUERIES, len(durations_ns))
+        self._long[call].backlog.add(stack, backlog.SQL, sum(durations_ns))
+
     def add_cpu_sample(self, event: SamplerEvent, stack: Stack) -> None:
         """Add a CPU sample to its call, if it has one."""
+        if self.state_of(event.call):
+            weights = self._long[event.call].cpu_weights
+            weights[stack if stack in weights or len(weights) < _MAX_CPU_STACKS else (schemas.TRUNCATED,)] += (
+                event.weight
+            )
         if event.call:
             self._sampled[event.call].add(stack, event.span, 0, event.weight)
         if event.call != event.reference:
@@ -126,16 +171,22 @@ class CallLedger:
         call.add(key[0], event.span, wall_ns, 0)
         if header and header[CALL_LABELS] and not header[DETAIL]:
             add_sample(call.held, key, wall_ns, event.weight)
-        else:
-            add_sample(profile, key, wall_ns, event.weight)
-            call.reported_ns += wall_ns
+            return
+        if state := self.state_of(event.call):
+            self._long[event.call].backlog.add(key[0], backlog.WALL, wall_ns)
+        add_sample(profile, (key[0], key[1] + state), wall_ns, event.weight)
+        call.reported_ns += wall_ns
 
     def _add_metered_times(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Give ``cpu`` the time that each thread used for each handler."""
         times: defaultdict[tuple[int, CallName], list[int]] = defaultdict(list)
         metered_ns, name_of = self._metered_ns, self.name_of
         for thread, call, cpu_ns in map(_meter_of, interval.meters):
-            times[thread, name_of(call)].append(cpu_ns)
+            if call in self._running and self.state_of(call):
+                cpu.add_time(thread, cpu_ns, meter=self.meter_of(call))
+                self._long[call].cpu_ns += cpu_ns
+            else:
+                times[thread, name_of(call)].append(cpu_ns)
             metered_ns[call] = metered_ns.get(call, 0) + cpu_ns
         for (thread, name), parts in times.items():
             cpu.add_time(thread, sum(parts), meter=self.labels_of(name))
@@ -159,11 +210,19 @@ class CallLedger:
             add_samples(self._wall.sampled[labels], sampled.held)
             if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
                 self._wall.durations[labels] -= sampled.reported_ns
+        for call in interval.calls.keys() & self._long.keys():
+            if interval.calls[call][CALL_LABELS]:
+                self._report_backlog(call)
         silent = [call for call, last in self._running.items() if self._intervals - last > _MAX_SILENT_INTERVALS]
         finished = {*interval.calls, *silent}
-        for table in (self._ended, self._running, self._names, self._sampled, self._metered_ns):
+        for table in (self._ended, self._running, self._names, self._sampled, self._metered_ns, self._long):
             for call in finished.intersection(table):
                 del table[call]
+
+    def report_inherited(self, own_calls: Container[int]) -> None:
+        """At the end of a fork, report its work for the calls that its parent counts."""
+        for call in [call for call in self._long if call not in own_calls]:
+            self._report_backlog(call)
 
     @property
     def counted(self) -> Container[LabelPairs]:
@@ -174,7 +233,11 @@ class CallLedger:
         """Return the profiles of the calls since the last ``take``, and add their wall time to ``wall``."""
         self._wall.settle(wall)
         profiles = self._totals.take()
+        profiles[schemas.CALL_BACKLOG], self._backlog = self._backlog, {}
         return {**profiles, schemas.CALL_SAMPLES: self._exemplars.take(profiles[schemas.CALL_DURATIONS])}
+
+    def _report_backlog(self, call: int) -> None:
+        add_samples(self._backlog, self._long.pop(call).samples(self.labels_of(self.name_of(call))))
 
     def _count(self, name: CallName, headers: list[Header]) -> None:
         headers.sort(key=_duration_of)

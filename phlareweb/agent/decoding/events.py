@@ -44,6 +44,7 @@ ALLOCATION = 20  #: value: bytes; count: objects; reference: the block, or 0 if 
 LOCK_WAIT = 21  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
 LOCK_HOLD = 22  #: as LOCK_WAIT; count: releases
 EXCEPTION = 23  #: count: exceptions
+CRASH = 24  #: the thread has received a fatal signal
 
 #: `struct event`. Calls and queries are frequent, so they stay plain tuples of these fields.
 HEADER = struct.Struct("=BBHIIIQIIqqQ")
@@ -105,12 +106,18 @@ class EventDecoder:
     def __init__(self) -> None:
         self.definitions: dict[int, Any] = {0: ()}
         self.current = Interval()  #: has not ended yet
+        self.crash: SamplerEvent | None = None
         self._sites: OrderedDict[int, Stack] = OrderedDict()
         self._symbols = SymbolTable(self.definitions, self._sites)
         self._texts: list[tuple[bytes, int]] = []
         self._name = ""
         self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
         self._running_calls: set[int] = set()  #: includes those in `_last_wall` that have not ended
+
+    @property
+    def last_wall_samples(self) -> Iterable[SamplerEvent]:
+        """The latest wall sample of each thread that has not ended."""
+        return self._last_wall.values()
 
     def decode(self, log: bytes) -> list[Interval]:
         """Decode whole events, and return the intervals that they complete. Raises ValueError for a damaged log."""
@@ -191,6 +198,8 @@ class EventDecoder:
             self._running_calls.add(event.call)
         elif kind == CPU_TIME and event.detail:
             self._last_wall.pop(thread, None)
+        elif kind == CRASH:
+            self.crash = self._last_wall[thread] = event
         self.current.events.append(event)
 
     def _repeat_wall_sample(self, header: Header) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from operator import add
 
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ProfileSchema, Samples
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ProfileSchema, Samples, without_span
 
 #: Replaces the callers in the smallest samples of a profile that has too many.
 TRUNCATED: Frame = ("(truncated)", "", 0)
@@ -51,6 +52,17 @@ def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[L
         (labels, one if one.schema.is_gauge else one._replace(start_ns=starts[labels], end_ns=ends[labels]))
         for labels, one in series
     ]
+
+
+def split_by_labels(profile: ProcessProfile, max_label_sets: int) -> list[ProcessProfile]:
+    """Divide a profile into as few as have at most ``max_label_sets`` each. Span ids do not count as labels."""
+    if len(profile.samples) <= max_label_sets:
+        return [profile]
+    numbers: dict[LabelPairs, int] = {}
+    parts: defaultdict[int, Samples] = defaultdict(dict)
+    for key, values in profile.samples.items():
+        parts[numbers.setdefault(without_span(key[1]), len(numbers)) // max_label_sets][key] = values
+    return [profile._replace(samples=samples) for samples in parts.values()]
 
 
 def add_samples(total: Samples, samples: Samples) -> None:

@@ -6,15 +6,18 @@ import _socket
 import errno
 import os
 import struct
+import sys
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, closing, suppress
 from functools import cache
+from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import program_start_ns
-from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
+from phlareweb.agent.delivery.program_name import run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
@@ -96,6 +99,9 @@ class Channel:
         self._uploader = _uploader()
         self._next_spawn = 0.0
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
+        name = run_name(sys.orig_argv)
+        self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
+        self._may_be_run = bool(name)
 
     def open(self, descriptors: Mapping[str, int] | None = None) -> None:
         """Register this process with the uploader, and pass it ``descriptors``. Raises OSError.
@@ -103,52 +109,61 @@ class Channel:
         The uploader then accepts profiles from the process and from its forks. A program that starts the profiler
         itself waits until the uploader has responded, so that it learns whether profiling works.
         """
-        with closing(self._send([], Request.NOTHING, descriptors or {}, may_spawn=True)) as connection:
+        run, self._run = self._run if _getpid() == self._origin_pid else None, None
+        with closing(self._send(self._message(Request.NOTHING, run=run), descriptors or {})) as connection:
             if not self._config.is_injected and _getpid() == self._origin_pid:
                 with suppress(TimeoutError):  # the uploader is slow, but it runs
                     if not _is_acknowledged(connection, protocol.EXIT_WAIT_SECONDS):
                         raise OSError("the uploader process has exited")
 
-    def submit(self, profiles: Iterable[ProcessProfile]) -> None:
-        """Send profiles to the uploader process, without waiting for the upload."""
-        self._request(list(profiles), Request.NOTHING, 0)
+    def submit(self, profiles: Iterable[ProcessProfile], running: Iterable[tuple[LabelPairs, int, Stack]]) -> None:
+        """Send profiles and the running calls to the uploader process, without waiting for the upload."""
+        self._request(self._message(Request.NOTHING, profiles=list(profiles), running_calls=tuple(running)), 0)
 
     def flush(self, is_stopped: bool = False) -> bool:
         """Upload what the uploader has, and return whether the server stored it within ``FLUSH_WAIT_SECONDS``.
 
         ``is_stopped`` says that this process is no longer profiled.
         """
-        return self._request([], Request.STOP if is_stopped else Request.FLUSH, protocol.FLUSH_WAIT_SECONDS)
+        return self._request(self._message(Request.STOP if is_stopped else Request.FLUSH), protocol.FLUSH_WAIT_SECONDS)
 
-    def close(self) -> None:
-        """Notify the uploader that this process is exiting.
+    def close(self, status: int | None = None, exception: Stack = ()) -> None:
+        """Notify the uploader that this process is exiting. ``Ending`` describes the arguments.
 
         A forked process never waits for the upload. The last process of a program waits for up to
         ``EXIT_WAIT_SECONDS``, because a container stops when that process exits. Ctrl-C ends the wait.
         """
         seconds = protocol.EXIT_WAIT_SECONDS if _getpid() == self._origin_pid else 0
         with suppress(KeyboardInterrupt):
-            self._request([], Request.EXIT, seconds)
+            self._request(self._message(Request.EXIT, exit_status=status, exception=exception), seconds)
 
-    def _request(self, profiles: list[ProcessProfile], request: Request, wait_seconds: float) -> bool:
+    @property
+    def may_be_run(self) -> bool:
+        """Whether this process may be a run, whose exit status is wanted."""
+        return self._may_be_run and _getpid() == self._origin_pid
+
+    def close_later(self, send_exit_status: Callable[[int, int], None]) -> None:
+        """Like :meth:`close`, but ``_native.send_exit_status`` completes the message and waits for the upload."""
+        with suppress(Exception):
+            connection = self._send(self._message(Request.EXIT, exit_status=protocol.STATUS_FOLLOWS), {})
+            send_exit_status(connection.detach(), int(1000 * (protocol.EXIT_WAIT_SECONDS + _REPORT_SECONDS)))
+
+    def _request(self, message: ProcessMessage, wait_seconds: float) -> bool:
         """Send a message, and return whether the uploader acknowledged it within ``wait_seconds``."""
-        may_spawn = request is not Request.EXIT
         try:
-            with closing(self._send(profiles, request, {}, may_spawn)) as connection, suppress(OSError):
+            with closing(self._send(message, {})) as connection, suppress(OSError):
                 return wait_seconds > 0 and _is_acknowledged(connection, wait_seconds)
         except Exception as error:
-            if may_spawn:
+            if message.request is not Request.EXIT:
                 report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
         return False
 
-    def _send(
-        self, profiles: list[ProcessProfile], request: Request, descriptors: Mapping[str, int], may_spawn: bool
-    ) -> _socket.socket:
+    def _send(self, message: ProcessMessage, descriptors: Mapping[str, int]) -> _socket.socket:
         """Send a message and return its connection. Raises OSError."""
         try:
             connection = self._uploader.connect()
         except ConnectionRefusedError:
-            if may_spawn:
+            if message.request is not Request.EXIT:
                 self._spawn()
             connection = self._uploader.connect()
         with ExitStack() as on_error, ExitStack() as afterwards:
@@ -156,7 +171,7 @@ class Channel:
             with suppress(OSError):
                 descriptors = {**descriptors, protocol.ROLLUP: _open("/proc/self/smaps_rollup", os.O_RDONLY)}
                 afterwards.callback(_close, descriptors[protocol.ROLLUP])
-            data = protocol.encode_message(self._message(profiles, request, tuple(descriptors)), self._uploader.secret)
+            data = protocol.encode_message(message._replace(descriptors=tuple(descriptors)), self._uploader.secret)
             rights = (
                 _socket.SOL_SOCKET,
                 _socket.SCM_RIGHTS,
@@ -167,9 +182,7 @@ class Channel:
             on_error.pop_all()
         return connection
 
-    def _message(
-        self, profiles: list[ProcessProfile], request: Request, descriptors: tuple[str, ...]
-    ) -> ProcessMessage:
+    def _message(self, request: Request, **fields: Any) -> ProcessMessage:
         config = self._config
         return ProcessMessage(
             _getpid(),
@@ -177,17 +190,17 @@ class Channel:
             Destination(config.url, config.token, config.tenant, config.upload_seconds),
             config.application,
             (*config.labels, ("__clock__", "wall")) if config.clock is Clock.WALL else config.labels,
-            profiles,
+            [],
             request,
             self._source_loaded_ns,
             config.detected_labels,
             config.is_injected,
-            descriptors,
+            (),
             SamplingSettings(
                 10**9 // config.sample_rate_hz, config.stall_ms * 10**6, config.clock is Clock.WALL, config.memory
             ),
             config.packages,
-        )
+        )._replace(**fields)
 
     def _spawn(self) -> None:
         if time.monotonic() < self._next_spawn:

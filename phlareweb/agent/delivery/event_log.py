@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 
 from phlareweb.agent.decoding.aggregator import EventAggregator
-from phlareweb.agent.decoding.ring import RingReader
-from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.decoding.ring import CallSlot, RingReader
+from phlareweb.agent.delivery.endings import LastStacks
+from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
+from phlareweb.agent.delivery.running_calls import RunningCall
 
 
 class EventLog:
@@ -23,9 +25,36 @@ class EventLog:
         """Map the log, and close ``descriptor``."""
         self._aggregator, self._notice = EventAggregator(settings, os.urandom), notice
         self._ring: RingReader | None = None
+        self._slots: list[CallSlot] = []  #: as of the last :meth:`running_calls`
         with self._guard():
             self._ring = RingReader(descriptor)
         os.close(descriptor)
+
+    @property
+    def fatal_signal(self) -> int:
+        """The signal with which the process has crashed, or 0."""
+        return 0 if self._ring is None else self._ring.fatal_signal
+
+    def acknowledge_crash(self) -> None:
+        """See :meth:`RingReader.acknowledge_crash`."""
+        if self._ring is not None:
+            self._ring.acknowledge_crash()
+
+    def running_calls(self) -> dict[int, RunningCall]:
+        """Return the calls that are running, by id."""
+        self._slots = [] if self._ring is None else self._ring.running_calls()
+        self.read()
+        calls: dict[int, RunningCall] = {}
+        with self._guard():
+            calls |= self._aggregator.running_calls(self._slots)
+        return calls
+
+    def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
+        """Return where each thread was last seen. Call this after :meth:`take_last`."""
+        try:
+            return self._aggregator.last_stacks(running)
+        except (LookupError, TypeError):  # the log is damaged
+            return LastStacks()
 
     def read(self) -> None:
         """Decode the new events, which makes room for more."""
@@ -45,12 +74,17 @@ class EventLog:
             profiles += self._aggregator.take()
         return profiles
 
-    def take_last(self, upload_seconds: int) -> list[ProcessProfile]:
-        """Return the remaining profiles of a log that is no longer written."""
-        self.read()
+    def take_last(self, upload_seconds: int, failures: Mapping[int, Stack] | None = None) -> list[ProcessProfile]:
+        """Return the remaining profiles of a log that is no longer written.
+
+        For a process that has ended, pass the failures of the calls that :meth:`running_calls` has just returned. All
+        those calls are then counted.
+        """
+        if failures is None:
+            self.running_calls()
         profiles = []
         with self._guard():
-            self._aggregator.finish(time.monotonic_ns())
+            self._aggregator.finish(time.monotonic_ns(), self._slots, failures)
             profiles += self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
         return profiles
 
@@ -59,5 +93,5 @@ class EventLog:
         try:
             yield
         except Exception as error:
-            self._ring = None
+            self._ring, self._slots = None, []
             self._notice(f"some samples were dropped: {type(error).__name__}: {error}")

@@ -34,6 +34,7 @@ class MessageListener:
         self._listener = listener
         self._secrets = dict.fromkeys([secret] if secret else [])
         self._buffers: dict[socket.socket, tuple[bytearray, list[int]]] = {}  #: bytes and descriptors so far
+        self._exited: list[int] = []
         self._selector = selectors.DefaultSelector()
         listener.setblocking(False)
         self._selector.register(listener, selectors.EVENT_READ)
@@ -42,6 +43,11 @@ class MessageListener:
         """Make :meth:`receive` stop waiting as soon as the given process exits. Does nothing before Linux 5.3."""
         with suppress(OSError, AttributeError):
             self._selector.register(os.pidfd_open(pid), selectors.EVENT_READ, pid)
+
+    def take_exits(self) -> list[int]:
+        """Return the processes of :meth:`wake_at_exit_of` that have exited since the last call."""
+        exited, self._exited = self._exited, []
+        return exited
 
     def receive(self, timeout: float) -> Iterator[Envelope]:
         """Wait up to ``timeout`` seconds, then yield each message.
@@ -53,6 +59,7 @@ class MessageListener:
             if key.data is not None:
                 self._selector.unregister(key.fd)
                 os.close(key.fd)
+                self._exited.append(key.data)
         for connection in list(self._buffers):
             yield from self._read(connection)
         while True:

@@ -4,19 +4,31 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
+from phlareweb.agent.delivery.cgroups import MemoryCgroup
+from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
-from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, unix_offset_ns
+from phlareweb.agent.delivery.profiles import (
+    MAX_LABEL_SETS_PER_PROFILE,
+    LabelPairs,
+    ProcessProfile,
+    ProfileSchema,
+    Stack,
+    unix_offset_ns,
+)
 from phlareweb.agent.delivery.protocol import Destination
 from phlareweb.agent.delivery.push_client import PushClient, public_url
 from phlareweb.agent.delivery.reporter import Reporter
+from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
 from phlareweb.agent.delivery.upload_queue import UploadQueue
+from phlareweb.agent.schemas import SamplesBySchema
 
 #: Half of the server's default limit for one profile.
 _MAX_SAMPLES = 50_000
@@ -24,6 +36,7 @@ _MAX_SAMPLES = 50_000
 _READ_SECONDS = 0.9
 #: Below the default body limit of nginx, and small enough for the server's deadline. That is about 20 web workers.
 _MAX_REQUEST_BYTES = 1_000_000
+_MIN_CUT_OFF_AGE_NS = 2 * 10**9
 
 
 @dataclass(slots=True)
@@ -32,6 +45,10 @@ class _Window:
 
     due: float = 0.0  #: monotonic time of the upload; 0 before the first upload, which follows the first profile
     profiles: dict[tuple[LabelPairs, ProfileSchema], ProfileAccumulator] = field(default_factory=dict)
+    #: Snapshots and events, which are not merged and retain their own timestamps.
+    stamped: list[tuple[LabelPairs, ProcessProfile]] = field(default_factory=list)
+    #: The largest of the last gauges of the processes that have ended. A worker may fork for each job.
+    last_gauges: dict[LabelPairs, list[ProcessProfile]] = field(default_factory=dict)
     #: The oldest process of each series. A series can have several, because a restarted process may continue it.
     senders: dict[LabelPairs, ProfiledProcess] = field(default_factory=dict)
 
@@ -45,41 +62,58 @@ class Outbox:
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
         self._next_read = 0.0
-        processes.on_killed = self.close_log
+        processes.on_gone = self.end_process
 
     def add(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
         """Add profiles to the next upload. Gauges must contain the sampled heap only."""
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
-        self._merge(process, [one for one in profiles if not one.schema.is_gauge])
+        profiles = [profile for profile in profiles if not profile.schema.is_gauge]
+        if any(profile.schema == schemas.CALLS for profile in profiles):
+            process.note_calls()
+        if process.run is not None:
+            process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
+        window, labels = self._window_for(process, profiles), process.labels
+        for profile in profiles:
+            if (key := (labels, profile.schema)) in window.profiles or profile.samples:
+                window.profiles.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
 
     def read_logs(self) -> None:
-        """Read the event logs, unless that was done very recently."""
+        """Read the event logs and check the processes, unless that was done very recently."""
         if is_due := (now := time.monotonic()) >= self._next_read:
             self._next_read = now + _READ_SECONDS
+            self._processes.poll()
         for process in self._processes:
             if process.log is not None and not self._windows[process.message.destination].due:
                 self.add(process, process.log.take(is_flush=False))
             elif process.log is not None and is_due:
                 process.log.read()
 
-    def close_log(self, process: ProfiledProcess) -> None:
-        """Add the rest of an event log that its process no longer writes."""
+    def close_log(self, process: ProfiledProcess, failures: Mapping[int, Stack] | None = None) -> None:
+        """Add the rest of an event log that its process no longer writes. See :meth:`EventLog.take_last`."""
         log, process.log = process.log, None
         if log is not None:
-            self.add(process, log.take_last(process.message.destination.upload_seconds))
+            self.add(process, log.take_last(process.message.destination.upload_seconds, failures))
 
-    def end_process(self, process: ProfiledProcess) -> None:
-        """Add the last gauges of a process that is no longer profiled, and remove it from the table."""
-        process.measure()
-        self.close_log(process)
+    def end_process(self, process: ProfiledProcess, ending: Ending | None) -> None:
+        """Add the last profiles of a process, and remove it. Without ``ending``, it runs on but is not profiled."""
+        if not process.has_called_exec:
+            process.measure()
+        if ending is None:
+            self.close_log(process)
+        else:
+            self._add_ending(process, ending)
         # A short program has already freed its data, so it reports its peak as memory in use.
         if time.monotonic_ns() - process.first_seen_ns < process.message.destination.upload_seconds * 10**9:
             process.memory = process.memory._replace(anonymous=process.memory.anonymous_peak)
-        self._add_gauges([process])
+        for _, gauges in self._processes.snapshots([process]):
+            last = self._window_for(process, gauges).last_gauges
+            last[process.labels] = max(gauges, last.get(process.labels, []), key=_peak_bytes)
+        if process.run is not None and process.run.pid == process.message.pid:
+            process.run.close()
         self._processes.remove(process)
 
     def upload(self, only_due: bool) -> None:
-        """Measure the memory of the running processes, and queue the requests for each destination."""
+        """Take the snapshots of the running processes, and queue the requests for each destination."""
         now = time.monotonic()
         for destination, window in self._windows.items():
             if only_due and not (now >= window.due if window.due else window.profiles):
@@ -89,7 +123,7 @@ class Outbox:
                 process.measure()
                 if process.log is not None:
                     self.add(process, process.log.take(is_flush=not only_due))
-            self._add_gauges(running)
+            self._add_snapshots(running)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
                 if not self.queues[destination].put(request):
                     url = public_url(destination.url)
@@ -97,26 +131,74 @@ class Outbox:
             on_schedule = window.due <= now < window.due + destination.upload_seconds
             self._windows[destination] = _Window((window.due if on_schedule else now) + destination.upload_seconds)
 
-    def _add_gauges(self, processes: list[ProfiledProcess]) -> None:
-        for process, gauges in self._processes.snapshots(processes):
-            self._merge(process, gauges)
+    def _add_ending(self, process: ProfiledProcess, ending: Ending) -> None:
+        """Count the calls that the end has cut off, and report the death and the run, if it is either."""
+        log, now_ns = process.log, time.monotonic_ns()
+        running = dict(enumerate(_surely_running(process, ending))) if log is None else log.running_calls()
+        calls = list(running.values())
+        fails_streams = ending.is_death(True, calls)
+        failures = {
+            key: ending.failure(call.stack)
+            for key, call in running.items()
+            if fails_streams or schemas.STREAM_KIND not in call.labels
+        }
+        if log is None:
+            self.add(process, _profiles(cut_off_calls(running, failures, now_ns), now_ns, now_ns))
+        self.close_log(process, failures)
+        last = LastStacks() if log is None else log.last_stacks(running)
+        events: SamplesBySchema = {}
+        if ending.is_death(process.has_served_calls, calls):
+            events[schemas.DEATHS] = death_samples(ending, calls, last, now_ns)
+        if (run := process.run) is not None and run.pid == process.message.pid and run.is_open:
+            for child in self._processes:
+                if child.run is run and child.log is not None:
+                    self.add(child, child.log.take(is_flush=True))
+            if run.is_open:
+                events |= run.profiles(
+                    ending, () if ending.is_announced else likely_cause(ending, calls, last)[0], now_ns
+                )
+        self._add_stamped(process, _profiles(events, now_ns, now_ns))
 
-    def _merge(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
+    def _add_snapshots(self, processes: list[ProfiledProcess]) -> None:
+        """Add the memory, the running calls and the cgroups of the processes, all with one timestamp per process."""
+        reported: set[tuple[MemoryCgroup, str]] = set()
+        for process, gauges in sorted(self._processes.snapshots(processes), key=lambda item: item[0].first_seen_ns):
+            if not gauges or process.has_called_exec:
+                continue
+            calls = process.reported_calls if process.log is None else list(process.log.running_calls().values())
+            if calls:
+                process.note_calls()
+            snapshots = {schemas.RUNNING_CALLS: running_samples(calls, time.monotonic_ns())}
+            if process.cgroup is not None and (key := (process.cgroup, process.message.service)) not in reported:
+                reported.add(key)
+                snapshots[schemas.MEMORY_LIMIT] = process.cgroup.limit_samples()
+            self._add_stamped(process, gauges + _profiles(snapshots, gauges[0].start_ns, gauges[0].end_ns))
+
+    def _add_stamped(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
+        self._window_for(process, profiles).stamped += [(process.labels, profile) for profile in profiles]
+
+    def _window_for(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> _Window:
+        """Return the window to which the caller adds ``profiles``, and pass them to the reporter."""
         if (destination := process.message.destination) not in self._windows:
             on_result = partial(self._reporter.upload_ended, destination.url)
             self.queues[destination] = UploadQueue(PushClient(destination).push, on_result)
             self._windows[destination] = _Window()
         window, labels = self._windows[destination], process.labels
         self._reporter.record(dict(labels), profiles)
-        for profile in profiles:
-            if (key := (labels, profile.schema)) in window.profiles or profile.samples:
-                window.profiles.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
-                window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda one: one.source)
+        if profiles:
+            window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda one: one.source)
+        return window
 
     def _push_requests(self, window: _Window) -> Iterator[bytes]:
         """Yield one request per process. Its calls and their costs must be stored or dropped together."""
         offset_ns = unix_offset_ns()
-        series = aligned([(labels, one.profile.shifted(offset_ns)) for (labels, _), one in window.profiles.items()])
+        merged = aligned([(labels, total.profile) for (labels, _), total in window.profiles.items()])
+        last = [(labels, gauge) for labels, gauges in window.last_gauges.items() for gauge in gauges]
+        series = [
+            (labels, part.shifted(offset_ns))
+            for labels, profile in (*merged, *last, *window.stamped)
+            for part in split_by_labels(profile, MAX_LABEL_SETS_PER_PROFILE)
+        ]
         names = self._sources.system_names([(profile, window.senders[labels].source) for labels, profile in series])
         by_process: defaultdict[LabelPairs, list[tuple[ProcessProfile, SystemNames]]] = defaultdict(list)
         for (labels, profile), system_names in zip(series, names, strict=True):
@@ -127,6 +209,23 @@ class Outbox:
                 all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
             yield encode_push_request(encoded)
+
+
+def _profiles(samples: SamplesBySchema, start_ns: int, end_ns: int) -> list[ProcessProfile]:
+    return [ProcessProfile(schema, start_ns, end_ns, part) for schema, part in samples.items() if part]
+
+
+def _peak_bytes(gauges: list[ProcessProfile]) -> int:
+    return max((sum(values[0] for values in gauge.samples.values()) for gauge in gauges), default=0)
+
+
+def _surely_running(process: ProfiledProcess, ending: Ending) -> list[RunningCall]:
+    """Return the calls that a process without an event log was running at its end.
+
+    The last list of a killed process is up to a second old, and its short calls have probably finished since.
+    """
+    latest_ns = time.monotonic_ns() - (0 if ending.is_announced else _MIN_CUT_OFF_AGE_NS)
+    return [call for call in process.reported_calls if call.start_ns <= latest_ns]
 
 
 def _batched(requests: Iterable[bytes], max_bytes: int) -> Iterator[bytes]:

@@ -3,21 +3,33 @@
 from __future__ import annotations
 
 import os
+import signal
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from phlareweb.agent.delivery.cgroups import MemoryCgroup, locate_cgroup
+from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.event_log import EventLog
+from phlareweb.agent.delivery.exit_watch import ExitWatch
 from phlareweb.agent.delivery.process_slots import ProcessSlots
-from phlareweb.agent.delivery.procfs import start_time
+from phlareweb.agent.delivery.procfs import listens_on_tcp, parent_pid, process_state, read_file, start_time
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.delivery.protocol import ProcessMessage
 from phlareweb.agent.delivery.resident_memory import Gauges, ResidentMemory, memory_gauges, read_resident_memory
+from phlareweb.agent.delivery.running_calls import RunningCall
+from phlareweb.agent.delivery.runs import Run
 from phlareweb.agent.delivery.source_files import SourceRequest
 
 #: The longest duration of a snapshot. The server extends a snapshot until the next one.
 _SNAPSHOT_NS = 10**9
+#: Memory is measured between uploads if it has grown by this factor and size, so that a kill finds a recent figure.
+_GROWTH_FACTOR, _GROWTH_BYTES = 1.1, 16 << 20
+#: The search for a listening socket slows down to this interval, because servers listen early.
+_MAX_PORT_SEARCH_NS = 30 * 10**9
+#: The shells and launchers that may be between a process and its profiled ancestor.
+_MAX_UNPROFILED_ANCESTORS = 8
 
 
 @dataclass(slots=True, eq=False)
@@ -28,6 +40,15 @@ class ProfiledProcess:
     source: SourceRequest
     start_time: int | None
     first_seen_ns: int
+    exit_watch: ExitWatch
+    cgroup: MemoryCgroup | None
+    run: Run | None = None  #: its own, or that of an ancestor
+    is_descendant: bool = False  #: of another profiled process
+    has_served_calls: bool = False
+    has_called_exec: bool = False
+    stack_address: int = 0  #: see ``ProcessState``
+    next_port_search_ns: int = 0
+    reported_calls: list[RunningCall] = field(default_factory=list)  #: as of its last message, if it has no log
     labels: LabelPairs = ()  #: of its series
     slots: dict[str, int] = field(default_factory=dict)  #: by service
     log: EventLog | None = None
@@ -44,7 +65,29 @@ class ProfiledProcess:
 
     def measure(self) -> None:
         """Update :attr:`memory`, unless the process has exited."""
-        self.memory = read_resident_memory(self.message.pid, self.rollup) or self.memory
+        try:
+            self.memory = read_resident_memory(self.message.pid, self.rollup) or self.memory
+        except ProcessLookupError:
+            state = process_state(self.message.pid)
+            self.has_called_exec |= (
+                state is not None and state.start_time == self.start_time and state.resident_bytes > 0
+            )
+        if self.run is not None:
+            self.run.peak_bytes = max(self.run.peak_bytes, self.memory.peak)
+
+    def note_calls(self) -> None:
+        """Note that the process serves calls, so that its program is no run."""
+        self.has_served_calls = True
+        if self.run is not None:
+            self.run.close()
+
+    def ending(self) -> Ending:
+        """Return how the process has ended, if it did so without a last message."""
+        status = self.exit_watch.status()
+        if status is None and self.log is not None and self.log.fatal_signal:
+            status = -self.log.fatal_signal
+        may_be_victim = status in (None, -signal.SIGKILL)
+        return Ending(status, may_be_victim and self.cgroup is not None and self.cgroup.claim_kill(time.monotonic()))
 
 
 class ProcessTable:
@@ -53,8 +96,9 @@ class ProcessTable:
     def __init__(self, host: Mapping[str, str], slots: ProcessSlots) -> None:
         self._host, self._slots = host, slots
         self._by_pid: dict[int, ProfiledProcess] = {}
-        #: Called for each process that ended without a last message, before it is removed.
-        self.on_killed: Callable[[ProfiledProcess], None] = lambda _process: None
+        self._cgroups: dict[str, MemoryCgroup | None] = {}  #: by the content of ``/proc/<pid>/cgroup``
+        #: Must remove a process that has ended without a last message, or has called exec. It then has no ending.
+        self.on_gone: Callable[[ProfiledProcess, Ending | None], None] = lambda process, _ending: self.remove(process)
 
     def __iter__(self) -> Iterator[ProfiledProcess]:
         """Iterate over all processes, without checking whether they are still running."""
@@ -67,28 +111,58 @@ class ProcessTable:
     def update(self, message: ProcessMessage, source: SourceRequest) -> ProfiledProcess:
         """Return the sender of ``message``. An unknown sender is added, and gets a process number."""
         service = message.service
-        if message.pid not in self._by_pid:
-            self.running()  # frees the numbers of killed processes
-            self._by_pid[message.pid] = ProfiledProcess(message, source, start_time(message.pid), time.monotonic_ns())
-        process = self._by_pid[message.pid]
+        process = self._by_pid.get(message.pid) or self._add(message, source)
+        state = process_state(message.pid)
+        process.stack_address, process.has_called_exec = state.stack_address if state else 0, False
+        if message.run is not None and not process.is_descendant:
+            process.run = Run(message.run[0], message.pid, message.run[1])
         if service not in process.slots:
             in_use = {other.slots[service] for other in self._by_pid.values() if service in other.slots}
             process.slots[service] = self._slots.acquire(service, in_use)
         labels = {**self._host, **dict(message.labels), "service_name": service, "process": str(process.slots[service])}
-        process.message, process.source, process.labels = message._replace(profiles=[]), source, tuple(labels.items())
+        process.message, process.source, process.labels = (
+            message._replace(profiles=[], running_calls=None),
+            source,
+            tuple(labels.items()),
+        )
         return process
 
     def remove(self, process: ProfiledProcess) -> None:
         """Remove a process, which frees its number."""
         self._by_pid.pop(process.message.pid).set_rollup(None)
+        process.exit_watch.close()
 
     def running(self) -> list[ProfiledProcess]:
         """Remove the processes that ended without a last message, and return the others."""
-        for pid, process in list(self._by_pid.items()):
-            if process.start_time is None or start_time(pid) != process.start_time:
-                self.on_killed(process)
-                self.remove(process)
+        for pid, process in reversed(list(self._by_pid.items())):  # a run includes its children, so it ends last
+            state = process_state(pid)
+            if state is None or state.start_time != process.start_time:
+                self.on_gone(process, None if process.has_called_exec else process.ending())
+            elif process.has_called_exec or (
+                process.stack_address and state.stack_address not in (0, process.stack_address)
+            ):
+                process.has_called_exec = True
+                self.on_gone(process, None)
+            elif state.resident_bytes > _GROWTH_FACTOR * process.memory.resident + _GROWTH_BYTES:
+                process.measure()
         return list(self._by_pid.values())
+
+    def poll(self) -> None:
+        """Notice ended processes, OOM kills and programs that turn out to be servers. Call it about once per second."""
+        now_ns, running = time.monotonic_ns(), self.running()
+        for cgroup in {process.cgroup for process in running}:
+            if cgroup is not None:
+                cgroup.poll(now_ns / 1e9)
+        resident: Counter[Run] = Counter()
+        for process in running:
+            if (run := process.run) is None or not run.is_open:
+                continue
+            resident[run] += sum(process.memory.parts.values())
+            run.peak_bytes = max(run.peak_bytes, resident[run])
+            if now_ns >= process.next_port_search_ns:
+                process.next_port_search_ns = now_ns + min((now_ns - process.first_seen_ns) // 10, _MAX_PORT_SEARCH_NS)
+                if listens_on_tcp(process.message.pid):
+                    run.close()
 
     def snapshots(self, wanted: list[ProfiledProcess]) -> Iterator[tuple[ProfiledProcess, list[ProcessProfile]]]:
         """Yield the memory gauges of each wanted process, from the latest measurements."""
@@ -103,3 +177,29 @@ class ProcessTable:
                     start_ns = max(now_ns - _SNAPSHOT_NS, process.first_seen_ns, process.snapshot_ns)
                     process.snapshot_ns = now_ns
                     yield process, [ProcessProfile(kind, start_ns, now_ns, one) for kind, one in gauges.items() if one]
+
+    def _add(self, message: ProcessMessage, source: SourceRequest) -> ProfiledProcess:
+        ancestor = self._profiled_ancestor(message)
+        self.running()  # frees the numbers of killed processes
+        pid, began = message.pid, start_time(message.pid)
+        process = ProfiledProcess(
+            message, source, began, time.monotonic_ns(), ExitWatch(pid, began), self._cgroup_of(pid)
+        )
+        if ancestor is not None:
+            process.run, process.is_descendant = ancestor.run, True
+            if process.run and pid == message.origin_pid and message.run is None:  # the ancestor has started a server
+                process.run.close()
+        return self._by_pid.setdefault(pid, process)
+
+    def _profiled_ancestor(self, message: ProcessMessage) -> ProfiledProcess | None:
+        pid: int | None = message.pid
+        for _ in range(_MAX_UNPROFILED_ANCESTORS):
+            if pid and (pid := parent_pid(pid)) in self._by_pid:
+                return self._by_pid[pid]
+        return self._by_pid.get(message.origin_pid)
+
+    def _cgroup_of(self, pid: int) -> MemoryCgroup | None:
+        if (membership := os.fsdecode(read_file(pid, "cgroup"))) not in self._cgroups:
+            location = locate_cgroup(membership, os.fsdecode(read_file(os.getpid(), "mountinfo")))
+            self._cgroups[membership] = None if location is None else MemoryCgroup(location)
+        return self._cgroups[membership]

@@ -4,9 +4,21 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import suppress
+from itertools import islice, takewhile
+from typing import NamedTuple
 
 #: The kernel's flag for a process that was forked and has not called exec since.
 _FORKED_WITHOUT_EXEC = 0x40
+_LISTENING = "0A"
+
+
+class ProcessState(NamedTuple):
+    """What one cheap read tells about a running process."""
+
+    start_time: int
+    stack_address: int  #: changes at exec; 0 while the process is exiting, or if it may not be inspected
+    resident_bytes: int
 
 
 def read_file(pid: int, name: str) -> bytes:
@@ -27,8 +39,46 @@ def start_time(pid: int) -> int | None:
     """Return the start time of a process, or None if it has exited. The start time reveals when a pid has
     been reused.
     """
+    state = process_state(pid)
+    return None if state is None else state.start_time
+
+
+def zombie_status(pid: int, began: int | None) -> int | None:
+    """Return the wait status of a process that has exited but that its parent has not collected yet, or else None.
+
+    ``began`` is its :func:`start_time`, if that is known.
+    """
     fields = _stat(pid)
-    return None if not fields or fields[0] in (b"Z", b"X") else int(fields[19])
+    if len(fields) < 50 or fields[0] != b"Z" or began not in (None, int(fields[19])):
+        return None
+    # A reader that may not inspect the process is shown 0 for the status, and for the flag in the field `wchan`.
+    return int(fields[49]) if int(fields[49]) or int(fields[32]) else None
+
+
+def process_state(pid: int) -> ProcessState | None:
+    """Return the state of a process, or None if it has exited."""
+    fields = _stat(pid)
+    if not fields or fields[0] in (b"Z", b"X"):
+        return None
+    return ProcessState(int(fields[19]), int(fields[25]), int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
+
+
+def listens_on_tcp(pid: int) -> bool:
+    """Return whether a process has a listening TCP socket."""
+    targets = set()
+    with suppress(OSError):
+        for descriptor in os.listdir(f"/proc/{pid}/fd"):
+            with suppress(OSError):
+                targets.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))
+    if not any(target.startswith("socket:") for target in targets):
+        return False
+    for table in ("tcp", "tcp6"):
+        with suppress(OSError), open(f"/proc/{pid}/net/{table}", encoding="ascii") as file:
+            # The listening sockets come first. A busy host has very many others.
+            rows = takewhile(lambda row: row[3] == _LISTENING, map(str.split, islice(file, 1, None)))
+            if any(f"socket:[{row[9]}]" in targets for row in rows):
+                return True
+    return False
 
 
 def parent_pid(pid: int) -> int | None:

@@ -14,6 +14,8 @@ ValueType: TypeAlias = tuple[str, str]  #: type and unit
 
 #: Sample labels that the server stores with the sample, instead of creating a series.
 TRACE_ID, SPAN_ID = "trace_id", "span_id"
+#: The server's default for ``max_label_groups_per_profile``. It rejects a profile with more.
+MAX_LABEL_SETS_PER_PROFILE = 2000
 
 
 class ProfileSchema(NamedTuple):

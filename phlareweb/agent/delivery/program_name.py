@@ -16,6 +16,17 @@ _GENERIC_SCRIPTS = frozenset({"__main__", "app", "asgi", "main", "manage", "run"
 #: Servers that take the application as an argument.
 _SERVERS = frozenset({"daphne", "granian", "gunicorn", "hypercorn", "uvicorn", "waitress-serve"})
 _CELERY = frozenset({"celery", "celeryd"})
+#: Programs that wait for work or for a user, and Django's and Flask's commands that do.
+_RESIDENT_PROGRAMS = (
+    _SERVERS
+    | _CELERY
+    | {"arq", "dramatiq", "dramatiq-gevent", "huey_consumer", "ipykernel_launcher", "ipython", "ipython3", "jupyter"}
+    | {"jupyter-lab", "jupyter-notebook", "pyuwsgi", "rq", "rqworker", "supervisord", "taskiq", "uwsgi"}
+)
+_RESIDENT_COMMANDS = frozenset(
+    {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runserver", "runworker", "shell", "shell_plus"}
+)
+_WITH_COMMANDS = frozenset({"django", "django-admin", "manage"})
 #: Commands that run one other program, with the number of words that follow them before it, options aside.
 _WRAPPERS = {
     **dict.fromkeys(("ddtrace-run", "env", "nice", "nohup", "opentelemetry-instrument", "time", "uvx"), 0),
@@ -49,6 +60,21 @@ def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
         if script.endswith(".py"):
             folder = os.path.dirname(os.path.join(folder, script))
     return os.path.basename(os.path.normpath(folder)) or "python" if found in _GENERIC_NAMES else found
+
+
+def run_name(command: Sequence[str]) -> str:
+    """Return the name of a run of the interpreter's command line, such as ``job.py`` or ``manage.py migrate``.
+
+    It is empty for a server, a worker or a prompt. Arguments may be users' data, so they are left out.
+    """
+    if not (script := _script(command[1:]) if is_python(command) else ""):
+        return "python -c" if is_python(command) and "-c" in command else ""
+    at = next(at for at, word in enumerate(command) if at and word.startswith(script))
+    program, argument = os.path.basename(script).removesuffix(".py"), "".join(command[at + 1 : at + 2])
+    name = command[at] if command[at - 1] == "-m" else os.path.basename(script)
+    if program in _WITH_COMMANDS and argument.isidentifier():
+        return "" if argument in _RESIDENT_COMMANDS else f"{name} {argument}"
+    return "" if program in _RESIDENT_PROGRAMS else name
 
 
 def application_package(command: Sequence[str]) -> str:

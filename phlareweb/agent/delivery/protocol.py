@@ -23,10 +23,10 @@ import sys
 from enum import IntEnum
 from typing import NamedTuple
 
-from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-4-"
+ADDRESS_PREFIX = "phlare-uploader-5-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -40,6 +40,9 @@ EXIT_WAIT_SECONDS = 2.0
 
 #: The names under which a process passes the descriptors of its ``smaps_rollup`` and of its event log.
 ROLLUP, EVENT_LOG = "rollup", "events"
+
+#: Stands for an exit status that is the last byte of the body. The C extension sends that byte when it is known.
+STATUS_FOLLOWS = 256
 
 SECRET_BYTES = 16
 HEADER = struct.Struct(f"!{SECRET_BYTES}sI")  #: the secret and the size of the body
@@ -94,6 +97,13 @@ class ProcessMessage(NamedTuple):
     descriptors: tuple[str, ...] = ()
     sampling: SamplingSettings = SamplingSettings()
     packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
+    #: The program's name and monotonic start time. Only in its first message, and only if it may be a run.
+    run: tuple[str, int] | None = None
+    #: The fields of each ``RunningCall``, from a process that has no event log.
+    running_calls: tuple[tuple[LabelPairs, int, Stack], ...] | None = None
+    #: With ``Request.EXIT``: see ``Ending``. The status may be ``STATUS_FOLLOWS``.
+    exit_status: int | None = None
+    exception: Stack = ()
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:
@@ -106,7 +116,8 @@ def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:
         fields["destination"], fields["request"] = tuple(message.destination), int(message.request)
         fields["sampling"] = tuple(message.sampling)
         body = marshal.dumps(fields, MARSHAL_VERSION)
-    return HEADER.pack(secret, len(body)) + body
+    missing_bytes = not isinstance(message, str) and message.exit_status == STATUS_FOLLOWS
+    return HEADER.pack(secret, len(body) + missing_bytes) + body
 
 
 def decode_message(body: bytes) -> ProcessMessage | str:
@@ -116,6 +127,8 @@ def decode_message(body: bytes) -> ProcessMessage | str:
     fields["destination"], fields["request"] = Destination(*fields["destination"]), Request(fields["request"])
     fields["profiles"] = [ProcessProfile(ProfileSchema(*schema), *rest) for schema, *rest in fields["profiles"]]
     fields["sampling"] = SamplingSettings(*fields["sampling"])
+    if fields["exit_status"] == STATUS_FOLLOWS:
+        fields["exit_status"] = body[-1]
     return ProcessMessage(**fields)
 
 

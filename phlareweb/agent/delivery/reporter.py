@@ -43,6 +43,7 @@ class RunOptions:
     start_ns: int
     output: str  #: the absolute path given with ``-o``, or empty
     is_wrapper: bool  #: the command, such as ``uv run``, runs one program and exits with it
+    ends_container: bool = False  #: the command is process 1, or the child of a process 1 that exits with it
 
 
 def say(*lines: str) -> None:

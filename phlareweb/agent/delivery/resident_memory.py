@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.procfs import read_file
@@ -28,18 +27,24 @@ class ResidentMemory(NamedTuple):
     parts: Mapping[str, int]  #: by the name of the frame that shows it
     anonymous: int
     anonymous_peak: int
+    resident: int = 0  #: with shared pages counted in full, like ``peak``
+    peak: int = 0
 
 
 def read_resident_memory(pid: int, rollup: int | None) -> ResidentMemory | None:
     """Measure a process. Returns None if it has exited.
 
     ``rollup`` is a descriptor of its ``smaps_rollup``. Unlike the path, the descriptor stays readable after the process
-    has changed its user.
+    has changed its user. Raises ProcessLookupError if its address space is gone, by an exit or by exec.
     """
     text = b""
     if rollup is not None:
-        with suppress(OSError):  # the process has called exec since
+        try:
             text = os.pread(rollup, _ROLLUP_BYTES, 0)
+        except ProcessLookupError:
+            raise
+        except OSError:
+            pass
     return parse_resident_memory(text or read_file(pid, "smaps_rollup"), read_file(pid, "status"))
 
 
@@ -56,7 +61,8 @@ def parse_resident_memory(rollup: bytes, status: bytes) -> ResidentMemory | None
     else:  # before Linux 4.14, and in gVisor
         parts = {"[resident memory, shared pages counted in full]": resident}
     anonymous = sizes.get(b"Pss_Anon", min(sizes.get(b"RssAnon", resident), sum(parts.values())))
-    return ResidentMemory(parts, anonymous, anonymous + sizes.get(b"VmHWM", resident) - resident)
+    peak = sizes.get(b"VmHWM", resident)
+    return ResidentMemory(parts, anonymous, anonymous + peak - resident, resident, peak)
 
 
 def memory_gauges(family: Sequence[tuple[ResidentMemory, Gauges]]) -> list[Gauges]:

@@ -16,13 +16,14 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import filterfalse
 
 from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.escapes import find_escapes
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
@@ -30,10 +31,11 @@ from phlareweb.agent.delivery.outbox import Outbox
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
 from phlareweb.agent.delivery.processes import ProcessTable
 from phlareweb.agent.delivery.procfs import parent_pid, start_time
-from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, ServerStartingError
 from phlareweb.agent.delivery.reporter import Reporter, RunOptions, RunReporter, say
+from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.delivery.source_files import SourceRequest
 
 #: The interval of the check for processes that ended without a last message.
@@ -58,7 +60,10 @@ class Uploader:
         self._processes = ProcessTable(host, self._slots)
         self._outbox = Outbox(self._processes, reporter)
         self._owners: dict[int, int | None] = {}  #: start time by pid
-        self._waiters: list[socket.socket] = []  #: of exiting processes, which continue when these are closed
+        self._waiters: list[Callable[[], None]] = []  #: each lets an exiting process continue
+        #: When this process ends, the kernel kills all others, including the uploader.
+        self._last_pid = self._run.pid if self._run is not None and self._run.ends_container else 1
+        self._is_container_ending = False
         self._started = self._next_escape_search = time.monotonic()
 
     def run(self) -> None:
@@ -90,11 +95,23 @@ class Uploader:
             self._outbox.read_logs()
             self._outbox.upload(only_due=True)
             self._receive(_POLL_SECONDS)
+            self._end_crashed_processes()
             self._report_escapes()
 
     def _receive(self, timeout: float) -> None:
         self._handle(self._listener.receive(timeout))
-        self._owners = {pid: began for pid, began in self._owners.items() if start_time(pid) == began}
+        if any(map(self._processes.get, self._listener.take_exits())):
+            self._processes.running()  # at once, while the exit status is known and the calls' ages are right
+        for pid in [pid for pid, began in self._owners.items() if start_time(pid) != began]:
+            self._remove_owner(pid)
+
+    def _end_crashed_processes(self) -> None:
+        """End the processes that are in their handler of a fatal signal. A process 1 waits there for the upload."""
+        for process in list(self._processes):
+            if process.log is not None and (number := process.log.fatal_signal):
+                self._waiters.append(process.log.acknowledge_crash)
+                self._outbox.end_process(process, Ending(-number))
+                self._remove_owner(process.message.pid)
 
     def _handle(self, envelopes: Iterable[Envelope]) -> None:
         for message, connection, descriptors in envelopes:
@@ -111,14 +128,25 @@ class Uploader:
         if known and protocol.EVENT_LOG in descriptors:  # before its labels change: the process may have called exec
             self._outbox.close_log(known)
         process = self._processes.update(message, source)
+        if not known:
+            self._listener.wake_at_exit_of(message.pid)
         if protocol.EVENT_LOG in descriptors:
             process.log = EventLog(descriptors[protocol.EVENT_LOG], message.sampling, self._reporter.notice)
+        if message.running_calls is not None:
+            process.reported_calls = [
+                RunningCall(labels, start_ns, _without_hook_frames(stack))
+                for labels, start_ns, stack in message.running_calls
+            ]
         process.set_rollup(descriptors.get(protocol.ROLLUP))
         self._outbox.add(process, list(map(_without_hooks, message.profiles)))
         if message.request is Request.EXIT and not known:  # it was stopped or never sampled, so it has no gauges
             self._processes.remove(process)
-        elif message.request in (Request.STOP, Request.EXIT):
-            self._outbox.end_process(process)
+        elif message.request is Request.EXIT:
+            self._outbox.end_process(
+                process, Ending(message.exit_status, False, True, _without_hook_frames(message.exception))
+            )
+        elif message.request is Request.STOP:
+            self._outbox.end_process(process, None)
         if self._run is None and not self._add_owner(message.origin_pid):
             self._add_owner(message.pid)
 
@@ -126,7 +154,7 @@ class Uploader:
         if message.request in (Request.FLUSH, Request.STOP):
             self._flush_for(message.destination, connection)
         elif message.request is Request.EXIT and self._end_owner(message):
-            self._waiters.append(connection)
+            self._waiters.append(connection.close)
         else:
             _close(connection, is_acknowledged=True)
 
@@ -137,16 +165,22 @@ class Uploader:
             self._listener.wake_at_exit_of(pid)
         return pid in self._owners
 
+    def _remove_owner(self, pid: int) -> None:
+        self._owners.pop(pid, None)
+        if pid == self._last_pid:
+            self._is_container_ending = True
+            self._owners.clear()
+
     def _end_owner(self, message: ProcessMessage) -> bool:
         """Unregister an exiting process. Return whether the process has to wait for the upload."""
-        self._owners.pop(message.pid, None)
+        self._remove_owner(message.pid)
         if self._run is None or not self._owners:
             return not self._owners
         # The command is not profiled itself, a shell script for instance, and may exit right after its last Python.
         if message.pid != message.origin_pid or self._processes.running():
             return False
         if self._run.is_wrapper and parent_pid(message.pid) == self._run.pid:
-            self._owners.clear()
+            self._remove_owner(self._run.pid)
         return True
 
     def _report_escapes(self) -> None:
@@ -176,6 +210,10 @@ class Uploader:
 
     def _finish(self) -> list[int]:
         """Upload and report. Return the processes whose event logs must still be read."""
+        if self._is_container_ending:
+            self._handle(self._listener.drain_and_close())
+            for process in reversed(self._processes.running()):
+                self._outbox.end_process(process, Ending(is_announced=True))
         if not (daemons := self._daemons()):
             self._handle(self._listener.drain_and_close())
             daemons = self._daemons()
@@ -199,15 +237,19 @@ class Uploader:
 
     def _release_waiters(self) -> None:
         while self._waiters:
-            self._waiters.pop().close()
+            self._waiters.pop()()
 
 
 def _without_hooks(profile: ProcessProfile) -> ProcessProfile:
-    """Remove the profiler's own frames from the fallback's stacks, except as leaves."""
     samples: Samples = {}
     for (stack, labels), values in profile.samples.items():
-        add_samples(samples, {((*stack[:1], *filterfalse(is_profiler_frame, stack[1:])), labels): values})
+        add_samples(samples, {(_without_hook_frames(stack), labels): values})
     return profile._replace(samples=samples)
+
+
+def _without_hook_frames(stack: Stack) -> Stack:
+    """Remove the profiler's own frames from a stack of the fallback, except as its leaf."""
+    return (*stack[:1], *filterfalse(is_profiler_frame, stack[1:]))
 
 
 def _close(connection: socket.socket, is_acknowledged: bool) -> None:

@@ -36,6 +36,7 @@ class CallRecord:
     outer_pairs: LabelPairs
     start_ns: int
     has_ended: bool = False
+    stack: Stack = (schemas.NOT_SAMPLED,)  #: of its latest wall sample
     workers: list[None] = field(default_factory=list)  #: one item per thread in ``run``; unlike +=, append is atomic
 
 
@@ -72,6 +73,8 @@ class PythonCall:
         self._parent = parent = running_call()
         self.outer_pairs: LabelPairs = with_defaults(parent.pairs, parent.outer_pairs) if parent else ()
         self.record = CallRecord(pairs, self.outer_pairs, now_ns())
+        if counter.is_counting:
+            counter.running.add(self.record)
         self.resume()
 
     @property
@@ -117,6 +120,9 @@ class PythonCall:
             self.record.has_ended = True
             self._counter.add_call(self, now_ns() - self.record.start_ns)
 
+    def __del__(self) -> None:
+        self._counter.running.discard(self.record)  # it was abandoned
+
 
 class CallCounter:
     """The completed calls and queries of one process. A fork gets a new counter, so it never counts its parent's."""
@@ -127,12 +133,14 @@ class CallCounter:
         # `append` and `popleft` are atomic, so threads need no lock.
         self._calls: deque[tuple[LabelPairs, int, Stack]] = deque()
         self._queries: deque[tuple[Stack, WorkLabels, int]] = deque()
+        self.running: set[CallRecord] = set()
         self._names: set[LabelPairs] = set()
         #: The keys are made of addresses. The references to the code objects keep those from being reused.
         self._stacks: dict[tuple[int, ...], tuple[Stack, list[CodeType]]] = {}
 
     def add_call(self, call: PythonCall, duration_ns: int) -> None:
         """Count a call, unless it has no labels or there are too many different ones."""
+        self.running.discard(call.record)
         if not (self.is_counting and call.pairs):
             return
         if call.pairs in self._names or len(self._names) < MAX_CALL_LABEL_SETS:
@@ -141,6 +149,10 @@ class CallCounter:
         else:
             call.record.pairs = ()
             report_once(f"more than {MAX_CALL_LABEL_SETS} routes and tasks: calls with further names are not counted")
+
+    def running_calls(self) -> list[tuple[LabelPairs, int, Stack]]:
+        """Return the fields of each ``RunningCall``."""
+        return [(call.pairs, call.start_ns, call.stack) for call in self.running.copy() if call.pairs]
 
     def call_site(self) -> object:
         """See :attr:`Recorder.call_site`."""

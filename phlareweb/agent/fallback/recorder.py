@@ -169,7 +169,8 @@ class FallbackRecorder(Recorder):
     def _flush(self, is_last: bool) -> None:
         if self._lock.acquire(timeout=_LOCK_SECONDS):
             try:
-                self._channel.submit(self._profiles(is_last))
+                profiles = self._profiles(is_last)  # first, so that no call is both finished and running
+                self._channel.submit(profiles, self._calls.running_calls())
             finally:
                 self._lock.release()
 

@@ -71,6 +71,8 @@ class TaskSampler:
         for _ in range(len(self._samples)):
             stack, labels, wall_ns, count = self._samples.popleft()
             add_sample(samples, (stack, labels.pairs), wall_ns, count)
+            if labels.call:
+                labels.call.stack = stack
         return samples
 
     def _sample_loop(self, elapsed_ns: int) -> None:

@@ -92,6 +92,8 @@ class ThreadSampler:
             used_ns, position = cpu_ns - thread.seen_ns, positions.get(thread.ident)
             thread.seen_ns, thread.wall = cpu_ns, [elapsed_ns, 1]
             self._wall.append((position.stack if position else (schemas.NO_PYTHON_FRAME,), labels, thread.wall))
+            if position and labels.call:
+                labels.call.stack = position.stack
             if position and used_ns >= _MIN_WORK_NS and native_id != timed_thread:
                 is_busy = position.stack[0] == thread.visited and used_ns >= _BUSY_SHARE * elapsed_ns
                 is_sure = is_busy or not position.can_block

@@ -4,6 +4,8 @@
  * therefore has a meter, which reads its CPU clock when it enters and leaves a call. The metered time of a route is
  * divided only among the samples taken meanwhile. This is stratified sampling: it is unbiased wherever the meter
  * switches, even if calls interleave in an event loop, and exact if they do not.
+ *
+ * A running call has a slot in the log's header, where the uploader finds it even after the process was killed.
  */
 #include "calls.h"
 
@@ -20,11 +22,14 @@ struct call {
     struct call *parent; /* or NULL */
     int64_t start_ns, nested_ns;
     pid_t process_id; /* a fork does not count its parent's calls */
+    uint32_t slot;    /* its index in the header plus 1; 0 if it has none */
     char has_ended, has_exception;
 };
 
 static PyObject *label_ids, *merge_labels, *encode_failure;
 static uint64_t last_id;
+static struct call *slot_owners[MAX_RUNNING_CALLS];
+static uint32_t free_slots[MAX_RUNNING_CALLS], free_count, used_slots;
 
 /* Returns a reference that is borrowed from the context, or NULL. */
 static struct call *current_call(void) {
@@ -35,6 +40,45 @@ static struct call *current_call(void) {
 }
 
 static uint64_t id_of(const struct call *call) { return call ? call->head.identity.id : 0; }
+
+/* The next three need the lock. */
+
+static void publish(const struct call *call) {
+    if (!call->slot || !log_header) return;
+    struct call_identity identity = log_call_labels(call->head.identity);
+    struct call_slot *slot = &log_header->calls[call->slot - 1];
+    slot->labels = identity.labels;
+    slot->outer_labels = identity.outer_labels;
+    slot->parent = id_of(call->parent);
+    slot->start_ns = call->start_ns;
+    slot->nested_ns = call->nested_ns;
+    atomic_store_explicit(&slot->id, identity.id, memory_order_release);
+    atomic_store_explicit(&log_header->call_slots, used_slots, memory_order_release);
+}
+
+static void free_slot(struct call *call) {
+    if (!call->slot) return;
+    if (log_header) atomic_store_explicit(&log_header->calls[call->slot - 1].id, 0, memory_order_release);
+    slot_owners[call->slot - 1] = NULL;
+    free_slots[free_count++] = call->slot;
+    call->slot = 0;
+}
+
+void publish_running_calls(void) {
+    for (struct call **owner = slot_owners; owner < slot_owners + used_slots; owner++) {
+        if (*owner && (*owner)->process_id != process_id) free_slot(*owner);
+        if (*owner) publish(*owner);
+    }
+}
+
+static void take_slot(struct call *call) {
+    call->slot = free_count ? free_slots[--free_count] : used_slots < MAX_RUNNING_CALLS ? ++used_slots : 0;
+    if (!call->slot) return;
+    slot_owners[call->slot - 1] = call;
+    log_lock();
+    publish(call);
+    log_unlock();
+}
 
 /* Setting a variable copies a part of the context, so it is avoided if the value is the same. */
 static void set_current_call(struct call *call) {
@@ -81,6 +125,7 @@ PyObject *begin_call(PyObject *pairs) {
         return NULL;
     }
     call->start_ns = read_clock(CLOCK_MONOTONIC);
+    take_slot(call);
     switch_to(call);
     return (PyObject *)call;
 }
@@ -97,6 +142,7 @@ static PyObject *call_rename(struct call *call, PyObject *pairs) {
     if (!look_up_id(label_ids, pairs, &labels)) return NULL;
     log_lock();
     call->head.identity.labels = labels;
+    publish(call);
     log_unlock();
     replace(&call->pairs, Py_NewRef(pairs));
     return Py_NewRef(Py_None);
@@ -165,14 +211,18 @@ static PyObject *call_end(struct call *call, PyObject *Py_UNUSED(arguments)) {
     if (!call->has_ended) {
         call->has_ended = true;
         int64_t duration_ns = read_clock(CLOCK_MONOTONIC) - call->start_ns, cpu_ns = 0;
-        if (call->parent && call->head.identity.labels) call->parent->nested_ns += duration_ns;
         log_lock();
+        if (call->parent && call->head.identity.labels) {
+            call->parent->nested_ns += duration_ns;
+            publish(call->parent);
+        }
         struct thread *thread = this_thread();
         if (thread && thread->meter.call == id_of(call)) {
             switch_meter(thread, 0);
             cpu_ns = take_metered_time(thread);
         }
         log_call(call, thread, duration_ns, cpu_ns);
+        free_slot(call);
         call->head.identity.id = 0;
         log_unlock();
     }
@@ -198,6 +248,11 @@ static int call_clear(struct call *call) {
 static void call_dealloc(struct call *call) {
     PyTypeObject *type = Py_TYPE((PyObject *)call);
     PyObject_GC_UnTrack(call);
+    if (call->slot) { /* it was abandoned */
+        log_lock();
+        free_slot(call);
+        log_unlock();
+    }
     call_clear(call);
     Py_XDECREF(call->pairs);
     Py_XDECREF(call->outer_pairs);

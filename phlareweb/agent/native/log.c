@@ -8,7 +8,8 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#define HEADER_SIZE ((size_t)64 << 10) /* a multiple of all page sizes */
+#define MAX_PAGE_SIZE ((size_t)64 << 10)
+#define HEADER_SIZE ((size_t)1 << 20) /* only the pages that are written use memory */
 #define RING_SIZE ((size_t)16 << 20)
 /* The ring is mapped twice in a row, so that an event can cross its end. */
 #define MAPPING_SIZE (HEADER_SIZE + 2 * RING_SIZE)
@@ -17,13 +18,12 @@
 #define MAX_SPIN_NS (50 * MICROSECOND)
 #define MEMFD_CLOSE_ON_EXEC 1
 
+_Static_assert(sizeof(struct log_header) <= HEADER_SIZE, "the header overlaps the ring");
+
+struct log_header *log_header;
 atomic_bool is_recording;
 uint32_t log_generation;
 
-static struct header {
-    _Atomic uint64_t written, read; /* bytes since the start */
-    _Atomic uint64_t lost_events, reader_pid;
-} *header;
 static uint64_t appended;
 static atomic_flag locked = ATOMIC_FLAG_INIT;
 
@@ -36,10 +36,11 @@ int log_open(void) {
     int file = (int)syscall(SYS_memfd_create, "phlare-events", MEMFD_CLOSE_ON_EXEC);
     if (file < 0) return -1;
     char *start = mmap(NULL, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    header = start == MAP_FAILED ? NULL : (struct header *)start;
+    log_header = start == MAP_FAILED ? NULL : (struct log_header *)start;
     appended = 0;
     log_generation++;
-    if (header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 && map_part(start, HEADER_SIZE + RING_SIZE, file, 0) &&
+    if (log_header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 &&
+        map_part(start, HEADER_SIZE + RING_SIZE, file, 0) &&
         map_part(start + HEADER_SIZE + RING_SIZE, RING_SIZE, file, HEADER_SIZE))
         return file;
     int error = errno;
@@ -50,8 +51,8 @@ int log_open(void) {
 }
 
 void log_close(void) {
-    if (header) munmap(header, MAPPING_SIZE);
-    header = NULL;
+    if (log_header) munmap(log_header, MAPPING_SIZE);
+    log_header = NULL;
 }
 
 /* Spins briefly, because all cores get their timer tick at the same time. */
@@ -67,19 +68,19 @@ void log_lock(void) {
 }
 
 void log_unlock(void) {
-    if (header) atomic_store_explicit(&header->written, appended, memory_order_release);
+    if (log_header) atomic_store_explicit(&log_header->written, appended, memory_order_release);
     atomic_flag_clear_explicit(&locked, memory_order_release);
 }
 
 struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size) {
-    if (!header) return NULL;
+    if (!log_header) return NULL;
     size_t size = sizeof(struct event) + (payload_size + 7) / 8 * 8;
     /* The page in which the reader has stopped is yet to be freed, so it must not be written again. */
-    if (appended + size - header->read > RING_SIZE - (kind < EVENT_CPU ? HEADER_SIZE : RESERVE)) {
-        header->lost_events++;
+    if (appended + size - log_header->read > RING_SIZE - (kind < EVENT_CPU ? MAX_PAGE_SIZE : RESERVE)) {
+        log_header->lost_events++;
         return NULL;
     }
-    struct event *event = (struct event *)((char *)header + HEADER_SIZE + appended % RING_SIZE);
+    struct event *event = (struct event *)((char *)log_header + HEADER_SIZE + appended % RING_SIZE);
     *event = (struct event){.kind = kind, .payload_size = (uint32_t)payload_size, .thread = (uint32_t)thread};
     appended += size;
     return event;
@@ -91,10 +92,10 @@ struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload,
     return event;
 }
 
-uint64_t log_bytes_read(void) { return header ? header->read : 0; }
+uint64_t log_bytes_read(void) { return log_header ? log_header->read : 0; }
 
 bool has_reader_exited(void) {
-    return header && header->reader_pid && kill((pid_t)header->reader_pid, 0) != 0 && errno == ESRCH;
+    return log_header && log_header->reader_pid && kill((pid_t)log_header->reader_pid, 0) != 0 && errno == ESRCH;
 }
 
 void log_reset_after_fork(void) {

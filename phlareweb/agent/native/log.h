@@ -3,6 +3,7 @@
 #include "system.h"
 
 #define SPAN_SIZE 24
+#define MAX_RUNNING_CALLS 25000
 /* Set in `event.labels` if the call began inside that block, so that the labels of the call take precedence. */
 #define ENCLOSES_CALL ((uint32_t)1 << 31)
 
@@ -12,7 +13,7 @@ enum event_kind {
     EVENT_CALL, EVENT_QUERY, EVENT_METER, EVENT_INTERVAL, EVENT_THREAD_NAME, EVENT_CPU_TIME, EVENT_SHRINK,
     EVENT_WALL_AGAIN,
     EVENT_CPU, EVENT_CALLER, EVENT_NATIVE, EVENT_WALL, EVENT_TASK, EVENT_STALL, EVENT_ALLOCATION, EVENT_LOCK_WAIT,
-    EVENT_LOCK_HOLD, EVENT_EXCEPTION,
+    EVENT_LOCK_HOLD, EVENT_EXCEPTION, EVENT_CRASH,
 };
 
 struct call_identity {
@@ -30,6 +31,24 @@ struct event {
     char payload[]; /* padded to a multiple of 8 bytes */
 };
 
+/* The reader takes no lock. It discards a slot that differs between two readings, so the id is set last. */
+struct call_slot {
+    _Atomic uint64_t id; /* 0: the slot is free */
+    uint32_t labels, outer_labels;
+    uint64_t parent;
+    int64_t start_ns, nested_ns;
+};
+
+/* The beginning of the shared memory. `decoding/ring.py` has the same layout. */
+struct log_header {
+    _Atomic uint64_t written, read; /* bytes since the start */
+    _Atomic uint64_t lost_events, reader_pid;
+    _Atomic uint64_t fatal_signal, is_delivered; /* the reader sets the second once it has uploaded a crash */
+    _Atomic uint64_t call_slots;                 /* slots in use are below this index */
+    struct call_slot calls[MAX_RUNNING_CALLS];
+};
+
+extern struct log_header *log_header; /* NULL while the log is closed; changes only under the lock */
 extern atomic_bool is_recording;
 extern uint32_t log_generation; /* changes with each new log, whose reader knows nothing of the earlier ones */
 

@@ -4,6 +4,7 @@
 #include "crowding.h"
 #include "definitions.h"
 #include "exceptions.h"
+#include "exits.h"
 #include "locks.h"
 #include "memory.h"
 #include "queries.h"
@@ -116,6 +117,7 @@ FUNCTION(open_log) {
     FOR_EACH_THREAD(thread) thread->wall.is_logged = false;
     struct event *event = log_append(EVENT_INTERVAL, 0, 0);
     if (event) event->value = read_clock(CLOCK_MONOTONIC);
+    publish_running_calls();
     log_unlock();
     errno = error;
     return file < 0 ? none_or_os_error(false) : PyLong_FromLong(file);
@@ -259,6 +261,20 @@ FUNCTION(ignore_sigterm) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(hook_fatal_signals) {
+    hook_fatal_signals();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(hook_exit) { return PyBool_FromLong(hook_exit()); }
+
+FUNCTION(send_exit_status) {
+    int connection, timeout_ms;
+    if (!PyArg_ParseTuple(arguments, "ii", &connection, &timeout_ms)) return NULL;
+    send_exit_status_to(connection, timeout_ms);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(yield_signal) {
     long number = PyLong_AsLong(arguments);
     if (PyErr_Occurred()) return NULL;
@@ -325,6 +341,9 @@ static PyMethodDef methods[] = {
     METHOD(watch_tasks, METH_VARARGS),
     METHOD(hook_task_names, METH_VARARGS),
     METHOD(ignore_sigterm, METH_NOARGS),
+    METHOD(hook_fatal_signals, METH_NOARGS),
+    METHOD(hook_exit, METH_NOARGS),
+    METHOD(send_exit_status, METH_VARARGS),
     METHOD(yield_signal, METH_O),
     METHOD(hook_locks, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),

@@ -17,7 +17,7 @@ from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
 #: The profile that a sample type refers to by default, where several profiles have it.
-_MAIN_PROFILES = {"calls": "calls", "cpu": "process_cpu", "wall": "wall"}
+_MAIN_PROFILES = {"calls": "calls", "cpu": "process_cpu", "queries": "sql", "wall": "wall"}
 
 
 @dataclass(frozen=True)

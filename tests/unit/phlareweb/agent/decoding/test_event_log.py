@@ -9,6 +9,7 @@ import os
 import tempfile
 from collections import Counter
 from itertools import pairwise
+from operator import add
 from pathlib import Path
 from random import Random
 from types import CodeType
@@ -17,10 +18,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from phlareweb.agent import schemas
 from phlareweb.agent.decoding import events
 from phlareweb.agent.decoding.aggregator import MAX_WAITING_INTERVALS, EventAggregator
 from phlareweb.agent.decoding.line_tables import line_at
-from phlareweb.agent.decoding.ring import HEADER_SIZE, RingReader
+from phlareweb.agent.decoding.ring import HEADER_SIZE, CallSlot, RingReader
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile
@@ -224,3 +226,55 @@ def test_lines_agree_with_the_interpreter() -> None:
 @given(st.binary(), st.integers(0, 1000))
 def test_any_bytes_give_a_positive_line(table: bytes, offset: int) -> None:
     assert line_at(table, 1, offset) > 0
+
+
+def long_call(call: int, seconds: int) -> bytes:
+    """Return the events of a call to /cart that uses 0.1 s of CPU time and makes a query in each second."""
+    fields = {"thread": 1, "call": call, "call_labels": 2}
+    second = event(events.WALL, stack(2, 1), value=1000 * MS, weight=1, **fields)
+    second += event(events.CPU, stack(2, 1), weight=10 * MS, reference=call, **fields)
+    second += event(events.METER, weight=100 * MS, **fields) + event(events.QUERY, value=MS, reference=1, **fields)
+    return b"".join([second + event(events.INTERVAL, value=n * 10**9) for n in range(1, seconds + 1)])
+
+
+def finished_costs(profiles: list[ProcessProfile]) -> list[int]:
+    """Return the wall time, CPU time and queries from which the server computes means."""
+    costs = [0, 0, 0]
+    for profile in profiles:
+        for (_, labels), values in profile.samples.items():
+            if profile.schema == schemas.CALL_BACKLOG:
+                costs = list(map(add, costs, values))
+            elif profile.schema.name in (names := ["wall", "process_cpu", "sql"]) and "call_state" not in dict(labels):
+                costs[names.index(profile.schema.name)] += values[0]
+    return costs
+
+
+def test_the_work_of_a_call_enters_the_means_when_it_ends_and_not_before() -> None:
+    aggregator = EventAggregator(SETTINGS, Random(1).randbytes)
+    aggregator.feed(b"".join(PREAMBLE) + long_call(1, 20))
+    while_running = aggregator.take()
+    aggregator.feed(event(events.CALL, thread=1, call=1, call_labels=2, value=20_000 * MS))
+    aggregator.finish(100 * 10**9)
+
+    assert by_route(while_running, "process_cpu", "sql") == {("process_cpu", "/cart"): 2000 * MS, ("sql", "/cart"): 20}
+    assert finished_costs(while_running) == [0, 0, 0]
+    assert finished_costs(aggregator.take()) == [20_000 * MS, 2000 * MS, 20]
+
+
+def test_calls_that_are_cut_off_count_with_their_age_and_the_stack_of_the_innermost() -> None:
+    aggregator = EventAggregator(SETTINGS, Random(1).randbytes)
+    aggregator.feed(b"".join(PREAMBLE) + long_call(2, 20))
+    slots = [CallSlot(1, 3, 0, 0, 0, 0), CallSlot(2, 2, 0, 1, 10**9, 0), CallSlot(3, 0, 0, 0, 0, 0)]
+
+    running = aggregator.running_calls(slots)
+    aggregator.finish(21 * 10**9, slots, {call: running[call].stack for call in running})
+    profiles = aggregator.take()
+
+    assert [call.stack[0][0] for call in running.values()] == [FUNCTIONS[2]] * 2
+    [failures] = [profile.samples for profile in profiles if profile.schema == schemas.CALL_FAILURES]
+    assert sorted(failures.values()) == [[1, 20 * 10**9], [1, 21 * 10**9]]
+    assert by_route(profiles, "wall") == {("wall", "/cart"): 20 * 10**9, ("wall", "/search"): 10**9}
+
+
+def test_a_fork_reports_its_work_for_the_call_that_its_parent_counts() -> None:
+    assert finished_costs(profiles_of(b"".join(PREAMBLE) + long_call(1, 20))) == [20_000 * MS, 2000 * MS, 20]

@@ -5,8 +5,11 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned
-from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema, Samples
+from ingest.profiles.limits import Limits
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
+from phlareweb.agent.delivery.profiles import MAX_LABEL_SETS_PER_PROFILE, ProcessProfile, ProfileSchema, Samples
+from phlareweb.agent.labels import MAX_CALL_LABEL_SETS
 
 CPU = ProfileSchema("process_cpu", (("cpu", "nanoseconds"), ("samples", "count")))
 IN_USE = ProfileSchema("memory", (("inuse_space", "bytes"),), is_gauge=True)
@@ -65,3 +68,14 @@ def test_truncation_preserves_the_self_time_of_each_function() -> None:
 def test_truncation_preserves_the_total_with_any_number_of_functions() -> None:
     samples, expected = merge_random_stacks(functions=100_000)
     assert self_times(samples).total() == expected.total()
+
+
+def test_no_profile_has_more_label_sets_than_the_server_accepts() -> None:
+    limit = Limits().max_label_groups_per_profile
+    samples = {((), (("route", str(n // 2)), ("span_id", str(n)))): [n] for n in range(2 * limit + 2)}
+
+    parts = split_by_labels(ProcessProfile(schemas.EXCEPTIONS, 0, 1, samples), MAX_LABEL_SETS_PER_PROFILE)
+
+    assert [len(part.samples) for part in parts] == [2 * limit, 2]
+    assert parts[0].samples | parts[1].samples == samples
+    assert limit >= MAX_CALL_LABEL_SETS

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.delivery.program_name import application_package, folder_name, program_name
+from phlareweb.agent.delivery.program_name import application_package, folder_name, program_name, run_name
 
 
 @pytest.mark.parametrize(
@@ -76,3 +76,21 @@ def test_the_earlier_rule_names_the_script_or_the_folder(command: str, name: str
 )
 def test_the_application_package_is_never_a_server_or_framework(command: str, package: str) -> None:
     assert application_package(command.split()) == package
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("python3 -u jobs/report.py alice@example.com", "report.py"),
+        ("python -m shop.nightly --all", "shop.nightly"),
+        ("python manage.py migrate shop", "manage.py migrate"),
+        ("python -c pass", "python -c"),
+        ("python manage.py runserver", ""),
+        ("/venv/bin/python /venv/bin/gunicorn shop.wsgi", ""),
+        ("python -m celery -A shop worker", ""),
+        ("python", ""),
+        ("uwsgi --module shop.wsgi", ""),
+    ],
+)
+def test_a_run_is_named_after_its_script_and_a_server_has_no_run(command: str, name: str) -> None:
+    assert run_name(command.split()) == name

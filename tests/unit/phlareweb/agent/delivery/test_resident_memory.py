@@ -10,8 +10,12 @@ TABLE, REST = ((("load", "app.py", 1),), ()), ((OTHER_RESIDENT,), ())
 
 
 def test_the_frame_says_whether_shared_pages_are_divided() -> None:
-    assert parse_resident_memory(b"Pss: 2 kB\n", STATUS) == ({"[resident memory]": 2048}, 2048, 3072)
-    assert parse_resident_memory(b"", STATUS) == ({"[resident memory, shared pages counted in full]": 8192}, 6144, 7168)
+    assert parse_resident_memory(b"Pss: 2 kB\n", STATUS) == ({"[resident memory]": 2048}, 2048, 3072, 8192, 9216)
+    assert parse_resident_memory(b"", STATUS)[:3] == (
+        {"[resident memory, shared pages counted in full]": 8192},
+        6144,
+        7168,
+    )
     assert parse_resident_memory(b"", b"Name:\tzombie\n") is None
 
 

@@ -1,0 +1,7 @@
+#pragma once
+
+#include "system.h"
+
+void hook_fatal_signals(void);
+bool hook_exit(void);
+void send_exit_status_to(int connection, int timeout_ms);

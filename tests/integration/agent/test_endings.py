@@ -1,0 +1,185 @@
+"""How programs end: runs of scripts, the last memory of a process, and containers."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+import time
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.support.cluster.cluster import wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+PRELUDE = """
+import ctypes, json, os, signal, subprocess, sys, time
+from phlareweb import agent
+def burn(seconds):
+    end = time.thread_time() + seconds
+    while time.thread_time() < end: pass
+def crash(): ctypes.memset(0, 0, 1)
+def serve():
+    for _ in range(20):
+        with agent.call("convert"): pass
+"""
+#: Makes the profiler use its fallback.
+WITHOUT_EXTENSION = "sys.modules['phlareweb.agent._native'] = None; agent.start()\n"
+CONTAINER = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+
+def python(code: str) -> list[str]:
+    return [sys.executable, "-c", PRELUDE + code]
+
+
+def leaves(receiver: ProfileReceiver, sample_type: str) -> list[str]:
+    return [sample.functions[0] for sample in receiver.select(sample_type) if sample.value]
+
+
+@pytest.mark.parametrize(
+    ("code", "status", "ending", "failure"),
+    [
+        ("pass", 0, "exit status 0", None),
+        ("raise SystemExit(3)", 3, "exit status 3", "process ended: exit status 3"),
+        ("os._exit(4)", 4, "exit status 4", "process ended: exit status 4"),
+        ("{}[1]", 1, "exit status 1", "KeyError"),
+        ("raise KeyboardInterrupt", -signal.SIGINT, "signal SIGINT", None),
+        ("crash()", -signal.SIGSEGV, "signal SIGSEGV", "process ended: signal SIGSEGV"),
+        ("os.abort()", -signal.SIGABRT, "signal SIGABRT", "process ended: signal SIGABRT"),
+    ],
+)
+def test_a_script_is_a_run_with_its_exit_status(
+    receiver: ProfileReceiver, code: str, status: int, ending: str, failure: str | None
+) -> None:
+    assert run([*receiver.phlare_run(), *python(code)]).returncode == status
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    assert leaves(receiver, "runs") == [ending]
+    assert receiver.total("calls", task="python -c", call_kind="run") == 1
+    assert leaves(receiver, "failures") == [failure] * bool(failure)
+    assert leaves(receiver, "deaths") == [ending] * (status < 0 and bool(failure))
+
+
+def test_a_run_has_the_costs_of_all_its_processes(receiver: ProfileReceiver) -> None:
+    code = f"""
+began = time.time_ns()
+table = b"x" * (200 << 20); del table
+burn(0.3)
+subprocess.run({python("burn(0.3)")!r})
+import sqlalchemy
+with sqlalchemy.create_engine("sqlite://").connect() as connection:
+    for _ in range(7): connection.execute(sqlalchemy.text("select 1"))
+print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
+"""
+    launched_ns = time.time_ns()
+    began_ns, ended_ns, cpu_seconds = json.loads(receiver.profile(python(code)).stdout)
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    [duration] = receiver.select("duration", __name__="runs")
+    assert launched_ns < duration.time_ns - duration.value < began_ns < ended_ns < duration.time_ns < time.time_ns()
+    assert receiver.total("run_cpu") == receiver.total("backlog_cpu") == receiver.total("cpu")
+    assert 0.6 < receiver.total("run_cpu") / 1e9 < cpu_seconds + 0.1
+    assert receiver.total("backlog_wall") <= duration.value
+    assert receiver.total("queries", __name__="runs") == receiver.total("backlog_queries", call_kind="run") == 7
+    assert 200 < receiver.total("peak_memory") >> 20 < 260
+
+
+def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver) -> None:
+    code = "import socket; server = socket.create_server(('127.0.0.1', 0)); print(flush=True); sys.stdin.read()"
+    command = [*receiver.phlare_run("--init"), *python(code)]
+    variables = environment(PHLARE_AGENT_UPLOAD_SECONDS="1")
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables) as server:
+        server.stdout.readline()
+        listening_ns = time.time_ns()
+        wait_for(lambda: any(sample.time_ns > listening_ns + 2e9 for sample in receiver.samples), 60, "uploads pass")
+
+    assert (server.returncode, receiver.select("runs"), receiver.select("calls")) == (0, [], [])
+
+
+@pytest.mark.parametrize("end", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(0)"])
+def test_the_last_heap_of_a_worker_outlasts_its_successor(receiver: ProfileReceiver, end: str) -> None:
+    code = f"""
+def load(): return b"x" * (100 << 20)
+agent.flush()
+for size in (load, int):
+    if os.fork() == 0:
+        table = size(); {end}
+    os.wait()
+"""
+    receiver.profile(python(code), "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
+
+    wait_for(lambda: receiver.total("inuse_peak_space", "load") >> 20 == 100, 30, "the peak arrives")
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "from gevent import monkey; monkey.patch_all(); child = subprocess.Popen(command).pid",
+        "(child := os.fork()) or os.execv(command[0], command)",
+    ],
+)
+def test_another_program_is_not_part_of_the_service(receiver: ProfileReceiver, start: str) -> None:
+    code = f"""
+command = [sys.executable, "-I", "-c", "import time; table = b'x' * (200 << 20); time.sleep(200)"]
+{start}
+while int(open(f"/proc/{{child}}/statm").read().split()[1]) * os.sysconf("SC_PAGE_SIZE") < 200 << 20: time.sleep(0.02)
+assert agent.flush()
+os.kill(child, signal.SIGKILL)
+"""
+    receiver.profile(python(code))
+
+    assert max(sample.value for sample in receiver.select("inuse_resident_space")) >> 20 < 100
+    assert receiver.select("deaths") == []
+
+
+def test_the_fallback_reports_a_call_that_hangs_and_is_killed(receiver: ProfileReceiver) -> None:
+    code = WITHOUT_EXTENSION + "def hang(): time.sleep(200)\nserve()\nwith agent.call('hang'): hang()"
+    variables = environment(PHLARE_AGENT_URL=receiver.url, PHLARE_AGENT_UPLOAD_SECONDS="1")
+
+    def ages() -> set[str]:
+        return {sample.functions[0] for sample in receiver.select("samples", "hang", __name__="running_calls")}
+
+    with subprocess.Popen(python(code), env=variables) as program:
+        try:
+            wait_for(lambda: ages() - {">= 0 s", ">= 1 s"}, 60, "the call is two seconds old")
+        finally:
+            program.kill()
+    wait_for(lambda: receiver.total("deaths", "hang", task="hang") == 1, 30, "the death arrives")
+
+    assert (receiver.total("calls"), receiver.total("failures", "hang")) == (21, 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "end", "status", "deaths"),
+    [
+        ((), "crash()", -signal.SIGSEGV, ["signal SIGSEGV"]),
+        (("--init",), "os.kill(os.getpid(), signal.SIGKILL)", 137, ["signal SIGKILL"]),
+        (("--init",), "os.kill(1, signal.SIGTERM); signal.pause()", 143, []),
+        (("--init",), "sys.exit(0)", 0, []),
+    ],
+)
+def test_the_end_of_a_container_loses_no_call(
+    receiver: ProfileReceiver, options: tuple[str, ...], end: str, status: int, deaths: list[str]
+) -> None:
+    code = f"""
+assert (os.getpid() == 1) == {not options}
+agent.flush(); ready, notify = os.pipe()
+if os.fork() == 0:
+    serve(); os.write(notify, b"x"); signal.pause()
+os.read(ready, 1); serve()
+{end}
+"""
+    done = run([*CONTAINER, *receiver.phlare_run(*options), *python(code)], PHLARE_AGENT_UPLOAD_SECONDS="300")
+
+    assert (done.returncode, receiver.total("calls"), leaves(receiver, "deaths")) == (status, 40, deaths), done.stderr
+
+
+def test_the_init_reaps_orphans(receiver: ProfileReceiver) -> None:
+    code = """
+orphan = int(subprocess.check_output(["sh", "-c", "sleep 0.1 >/dev/null & echo $!"]))
+while os.path.exists(f"/proc/{orphan}"): time.sleep(0.02)
+"""
+    assert run([*CONTAINER, *receiver.phlare_run("--init"), *python(code)]).returncode == 0
