@@ -84,10 +84,10 @@ class ServiceSummary:
         return sum(parts, CallSummary())
 
     def handlers(self, release: str) -> dict[Handler, CallSummary]:
-        """Return the calls of each route and task in a release."""
+        """Return the calls of each route and task in a release, or in all if it is empty."""
         handlers: dict[Handler, CallSummary] = {}
         for group, summary in self.calls.items():
-            if group.handler is not None and release_of(group) == release:
+            if group.handler is not None and release in ("", release_of(group)):
                 handlers[group.handler] = handlers.get(group.handler, CallSummary()) + summary
         return handlers
 

@@ -1,10 +1,11 @@
-"""Lays out the server-rendered time charts and the histogram of durations."""
+"""Provides the data of the time charts, which ``service_charts.js`` draws, and lays out the histogram of durations."""
 
 from __future__ import annotations
 
+import json
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -16,76 +17,48 @@ from ingest.profiles.call_types import CALLS
 from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
 from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
-from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime, shown_duration, shown_number, shown_share
+from ingest.ui.figures import as_datetime, shown_duration, shown_number
 
-#: Lines end below the top of a chart, where the names of releases are.
-_HEADROOM: Final = 1.25
-#: A marker is named only if the next named one is this many percent of the width away.
-_NAME_WIDTH: Final = 30
-#: The label of the scale takes up to this many percent of the width. Names that would cover it are at the bottom.
-_SCALE_WIDTH: Final = 42
 _MIN_BARS, _MAX_BARS = 24, 64
 _TICKS: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
 class TimeCharts:
-    """Draws charts with one time axis of at least two steps."""
+    """Charts with one time axis of at least two steps."""
 
     grid: TimeGrid
     releases: Sequence[tuple[int, str]]  #: start time and name, newest first
 
-    def chart(
-        self, title: str, lines: Mapping[str, Sequence[float | None]], shown: Callable[[float | None], str]
-    ) -> dict[str, Any]:
-        """Return the context of ``time_chart.html``. ``lines`` has one value per step for each name."""
-        grid = self.grid
-        most = max((one for values in lines.values() for one in values if one is not None), default=None)
-        width = 100 / (grid.steps - 1)
-        return {
-            "title": title,
-            "most": shown(most) if most else "",
-            "size": sparklines.VIEW_BOX,
-            "lines": [(name, sparklines.line(values, _HEADROOM * (most or 0))) for name, values in lines.items()],
-            "markers": list(self._markers()),
-            "ends": [shown_time(grid, grid.start_ms), shown_time(grid, grid.end_ms)],
-            "step_width": f"{width:.2f}%",
-            "steps": [
-                (
-                    f"{(step - 0.5) * width:.2f}%",
-                    shown_time(grid, grid.start_ms + step * grid.step_ms),
-                    ", ".join(f"{name} {shown(values[step])}".strip() for name, values in lines.items()),
-                )
-                for step in range(grid.steps)
-            ],
+    def chart(self, title: str, lines: Mapping[str, Sequence[float | None]], unit: str = "") -> dict[str, Any]:
+        """Return the context of ``time_chart.html``. ``lines`` has one value per step for each name.
+
+        ``unit`` is a unit of pprof, or ``share`` for fractions.
+        """
+        factor = 100 if unit == "share" else 1
+        data = {
+            "from": self.grid.start_ms,
+            "step": self.grid.step_ms,
+            "unit": "%" if unit == "share" else unit,
+            "lines": [[value and float(f"{factor * value:.4g}") for value in values] for values in lines.values()],
+            "marks": [{"time": at_ms, "text": name} for at_ms, name in reversed(self.releases)],
         }
+        return {"title": title, "names": list(lines), "data": json.dumps(data, separators=(",", ":"))}
 
     def rate(self, timeline: CallTimeline) -> dict[str, Any]:
         """Chart the calls per second."""
-        rates = [one * MS_PER_SECOND for one in timeline.per_ms(CALLS)]
-        return self.chart("Calls per second", {"": rates}, shown_number)
+        return self.chart("Calls per second", {"": [per_ms * MS_PER_SECOND for per_ms in timeline.per_ms(CALLS)]})
 
     def durations(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
         """Chart percentiles of the duration, or its mean if the profiler sends no histogram."""
-        lines = {f"p{percent}": [one.histogram.quantile(percent / 100) for one in steps] for percent in (95, 50)}
+        lines = {"p95": [summary.p95_ns for summary in steps], "p50": [summary.median_ns for summary in steps]}
         if not any(lines["p50"]):
             lines = {"mean": [summary.mean_or_none(Measure.DURATION) for summary in steps]}
-        return self.chart("Duration", lines, shown_duration)
+        return self.chart("Duration", lines, "nanoseconds")
 
     def failures(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
         """Chart the share of failed calls."""
-        return self.chart("Failed", {"": [one.mean_or_none(Measure.FAILURES) for one in steps]}, shown_share)
-
-    def _markers(self) -> Iterator[dict[str, Any]]:
-        grid, named_at = self.grid, math.inf
-        for at_ms, name in self.releases:
-            # A point is in the middle of its step.
-            x = min(100.0, max(0.0, 100 * ((at_ms - grid.start_ms) / grid.step_ms - 0.5) / (grid.steps - 1)))
-            is_late = x > 100 - _NAME_WIDTH
-            if is_named := named_at - x >= _NAME_WIDTH:
-                named_at = x - _NAME_WIDTH * is_late
-            yield {"x": f"{x:.2f}%", "name": name if is_named else "", "is_late": is_late, "is_early": x < _SCALE_WIDTH}
+        return self.chart("Failed", {"": [summary.mean_or_none(Measure.FAILURES) for summary in steps]}, "share")
 
 
 def shown_time(grid: TimeGrid, time_ms: int) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
@@ -13,11 +14,13 @@ from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import LABEL_METHOD, Handler, handler_of
 from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
+from ingest.service_stats.baselines import OTHERS
 from ingest.service_stats.line_queries import CallBreakdown, read_breakdown, read_exemplars
 from ingest.service_stats.line_table import LineCosts, SourceIndex
+from ingest.service_stats.outliers import read_outlier
 from ingest.service_stats.reader import narrowed
 from ingest.service_stats.stack_costs import CostKind, StackCost, stack_costs
 from ingest.service_stats.timelines import CallTimeline, TimeGrid
@@ -62,7 +65,9 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     )
     if not (stats.calls and stats.total(Measure.DURATION)):
         return context
-    before, earlier = _baseline(scope, handler, timeline)
+    (before, earlier), context["outlier"] = page.reader.querier.both(
+        lambda: _baseline(scope, handler, timeline), lambda: _outlier(scope, handler, sel)
+    )
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
@@ -101,6 +106,22 @@ def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> 
     return sel if stats.calls else None, stats
 
 
+def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> dict[str, str] | None:
+    """Describe the host, pod or region whose calls last longer than the others, if there is one."""
+    reader, service = scope.page.reader, scope.service
+    ran = replace(sel, start_ms=max(sel.start_ms, service.start_ms), end_ms=min(sel.end_ms, service.end_ms))
+    if (outlier := reader.log.value(read_outlier(reader.querier, ran))) is None:
+        return None
+    query = selector_text((*scope.page.selection.matchers, Matcher(outlier.label, "=", outlier.value)))
+    return {
+        "label": outlier.label,
+        "value": outlier.value,
+        "mean": shown_duration(outlier.mean_ns),
+        "others": shown_duration(outlier.others_ns),
+        "address": scope.endpoint(handler, query=query, baseline=OTHERS),
+    }
+
+
 def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> dict[str, Any]:
@@ -109,7 +130,7 @@ def _table(
         lambda: read_breakdown(reader, sel, stats),
         lambda: read_breakdown(reader, before, earlier) if before else CallBreakdown(0, []),
     )
-    titles = scope.release or "Per call", scope.baseline
+    titles = scope.subject or "Per call", scope.baseline
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}

@@ -45,7 +45,7 @@ def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
     earlier = scope.service
     if scope.before is not None and not scope.has_baseline_in_range:
         [earlier] = with_calls(scope.page.reader, scope.before, [earlier], by_handler=True)
-    before = earlier.handlers(scope.baseline)
+    before = earlier.handlers(scope.baseline_release)
     return [
         {**_row(scope, handler, stats), "before": call_figures(before.get(handler, CallSummary()))}
         for handler, stats in sorted(

@@ -25,7 +25,7 @@ from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
 from ingest.ui.charts import shown_time
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
-from ingest.ui.figures import shown_bytes, shown_cores, shown_duration, shown_share
+from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.incidents import deaths_tab, recent_deaths, running_panel
 from ingest.ui.line_table import LineTable
@@ -101,7 +101,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
         return context | {"endpoints": endpoint_rows(scope)}
-    table = LineTable(scope, scope.now, kind, shown_share, (scope.release or "Share", scope.baseline))
+    table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline))
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return context | {
         "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
@@ -127,17 +127,17 @@ def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
         yield charts.failures(steps)
     per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:
-        yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]}, shown_cores)
+        yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]})
     else:
         title = f"{kind.sample_type.capitalize()} per second"
-        yield charts.chart(title, {"": per_ms}, lambda one: quantity(round(1000 * (one or 0)), kind.sample_unit))
+        yield charts.chart(title, {"": [1000 * rate for rate in per_ms]}, kind.sample_unit)
 
 
 def _memory_chart(scope: ServiceScope) -> Iterator[dict[str, Any]]:
     charts, types = scope.charts(), scope.service.types
     if charts and types.memory:
         values = read_points(scope.page.reader, scope.whole, types.memory, charts.grid)
-        yield charts.chart("Heap in use" if types.memory == types.heap else "Memory", {"": values}, shown_bytes)
+        yield charts.chart("Heap in use" if types.memory == types.heap else "Memory", {"": values}, "bytes")
 
 
 def _queries(scope: ServiceScope) -> dict[str, Any]:

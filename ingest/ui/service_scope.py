@@ -11,6 +11,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.types import Selection
 from ingest.service_stats.activity import aligned, earlier_releases
+from ingest.service_stats.baselines import BEFORE, OTHERS, YESTERDAY, baselines_of
 from ingest.service_stats.reader import narrowed
 from ingest.service_stats.services import ServiceSummary, read_services
 from ingest.service_stats.timelines import TimeGrid
@@ -29,8 +30,10 @@ class ServiceScope:
     service: ServiceSummary
     whole: Selection  #: all releases
     release: str  #: empty if the service has no release label
-    baseline: str  #: empty if there is no other release
+    baseline: str  #: its title: a release, or else a phrase; empty if there is none
     before: Selection | None  #: the baseline, in an earlier range if it did not run in the page's
+    subject: str  #: the title of what is compared with the baseline
+    baseline_name: str  #: in URLs
 
     @classmethod
     def of(cls, page: FleetPage, with_memory: bool = True) -> ServiceScope | None:
@@ -45,8 +48,14 @@ class ServiceScope:
         if release and release not in names:
             page.notices.append(f"Release {release} has no profiles in this time range. The current release is shown.")
             release = service.current.value
-        baseline, before = _baseline(page, service, sel, release) if release else ("", None)
-        return cls(page, service, sel, release, baseline, before and page.reader.of_release(before, baseline))
+        wanted = page.given.get("baseline", "")
+        if wanted not in names and (other := baselines_of(sel).get(wanted)):
+            before = page.reader.of_release(other.selection, release if other.is_same_release else "")
+            if page.reader.querier.reads_all_of(before):
+                return cls(page, service, sel, release, other.title, before, other.subject, wanted)
+        baseline, earlier = _release_baseline(page, service, sel, release) if release else ("", None)
+        of_release = earlier and page.reader.of_release(earlier, baseline)
+        return cls(page, service, sel, release, baseline, of_release, subject=release, baseline_name=baseline)
 
     @property
     def now(self) -> Selection:
@@ -54,9 +63,14 @@ class ServiceScope:
         return self.page.reader.of_release(self.whole, self.release)
 
     @property
+    def baseline_release(self) -> str:
+        """The release that is the baseline. Empty if the baseline is not defined by a release."""
+        return self.baseline if self.baseline == self.baseline_name else ""
+
+    @property
     def has_baseline_in_range(self) -> bool:
-        """Whether the baseline ran in the page's own range."""
-        return self.before is not None and self.before.end_ms == self.whole.end_ms
+        """Whether the baseline is a release that ran in the page's own range."""
+        return bool(self.baseline_release) and self.before is not None and self.before.end_ms == self.whole.end_ms
 
     def link(self, path: str = "/service", **parameters: object) -> str:
         """Return the URL of a page about the same service and releases."""
@@ -81,7 +95,9 @@ class ServiceScope:
 
     def context(self) -> dict[str, Any]:
         """Return the context of ``service/base.html``."""
-        names = [one.name for one in self.service.activity.releases]
+        names = [period.name for period in self.service.activity.releases]
+        releases = {name: name for name in (*names, self.baseline_release) if name not in ("", self.release)}
+        others = {name: other.title for name, other in baselines_of(self.whole).items() if name not in names}
         return {
             "service": service_figures(self.service, self.release),
             "service_address": self.link(),
@@ -89,13 +105,18 @@ class ServiceScope:
             "release": self.release,
             "releases": names,
             "baseline": self.baseline,
-            "baselines": [one for one in dict.fromkeys((*names, self.baseline)) if one not in ("", self.release)],
+            "baseline_name": self.baseline_name,
+            "is_release_baseline": bool(self.baseline_release),
+            "subject": self.subject,
+            "baselines": [*releases.items(), *others.items()],
             "since": as_datetime(self.service.start_ms),
             "until": as_datetime(self.service.end_ms),
         }
 
 
-def _baseline(page: FleetPage, service: ServiceSummary, sel: Selection, release: str) -> tuple[str, Selection | None]:
+def _release_baseline(
+    page: FleetPage, service: ServiceSummary, sel: Selection, release: str
+) -> tuple[str, Selection | None]:
     """Return the requested or else the previous release, and a range in which it ran."""
     names = [one.name for one in service.activity.releases]
     rollback = service.current.rollback if release == service.current.value else None
@@ -108,6 +129,8 @@ def _baseline(page: FleetPage, service: ServiceSummary, sel: Selection, release:
         if one.name != release and wanted in ("", one.name):
             start_ms = max(one.start_ms, one.end_ms - max(2 * MS_PER_HOUR, sel.end_ms - sel.start_ms))
             return one.name, aligned(replace(sel, start_ms=start_ms, end_ms=one.end_ms - 1))
-    if wanted:
+    if wanted in (BEFORE, YESTERDAY, OTHERS):
+        page.notices.append("This baseline is not available for this time range and filter.")
+    elif wanted:
         page.notices.append(f"Release {wanted} has no profiles in or shortly before this time range.")
     return "", None

@@ -3,6 +3,7 @@ import { linkMenu } from './menu_links.js';
 import { $, getJson, withParameters } from './page.js';
 import { RangePicker } from './range_picker.js';
 import { serverNow } from './server_clock.js';
+import { drawCharts } from './service_charts.js';
 import { shares } from './share.js';
 import { rangeError, resolve } from './time_range.js';
 
@@ -44,6 +45,8 @@ if ($('since')) loadVerdicts().catch(() => {});
 const range = rangeError({ from, until }, serverNow()) ? { from: 'now-1h', until: 'now' } : { from, until };
 new RangePicker($('range'), $('range-panel'), { onrange: (chosen) => location.assign(link(chosen)) }).show(range);
 linkMenu({ ...range, ...(query && { query, type: '', code: given().code === 'all' ? '' : 'own' }) });
+// A selected bump is compared with the time before it, unless the user has chosen another baseline that is no release.
+drawCharts((chosen) => location.assign(link({ ...chosen, baseline: given().baseline?.startsWith('@') ? given().baseline : '@before', release: '' })));
 const shown = resolve(range, serverNow());
 if ($('share')) shares($('share'), () => location.origin + link(shown));
 $('filter')?.addEventListener('input', filter);

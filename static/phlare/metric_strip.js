@@ -35,10 +35,9 @@ export class MetricStrip extends Timeline {
     Object.assign(this, { stacked: false, ticks: 2 });
   }
 
-  /** Show a response of /prometheus/api/v1/query_range; `step` is in milliseconds. */
-  show({ response, ...range }) {
-    super.show({ series: linesOf(response), unit: '', ...range });
-    const { series } = this;
+  /** Show a response of /prometheus/api/v1/query_range, or else `series`; `step` is in milliseconds. */
+  show({ response, series = linesOf(response), ...range }) {
+    super.show({ series, unit: '', ...range });
     this.largest = Math.max(0, ...series.map(largest));
     this.axis = valueAxis(this.largest, this.unit, this.ticks, Math.min(0, ...series.map(smallest)));
     this.update();

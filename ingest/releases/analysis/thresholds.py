@@ -151,6 +151,17 @@ MIN_WAIT_TO_CPU_FACTOR: Final = 5.0
 #: Without routes, a change counts only if one kind of request would have to be this factor more frequent to explain it.
 MAX_TRAFFIC_SHIFT: Final = 10.0
 
+# One host, pod or region that is slower than the others
+
+#: Its calls must last this factor longer. Hosts of different sizes or generations differ by less.
+MIN_OUTLIER_FACTOR: Final = 1.5
+#: It must be slower in this fraction of the steps, and each side needs this many calls, so that a few slow calls do not
+#: make an outlier.
+MIN_OUTLIER_STEP_FRACTION: Final = 0.8
+MIN_OUTLIER_CALLS: Final = 30
+#: Its excess must be this fraction of the duration of all calls. Among hundreds of pods, a few are always slower.
+MIN_OUTLIER_EFFECT: Final = 0.1
+
 # Shares of functions
 
 #: A function below this share counts as absent. A few samples may come from a warm-up or from the previous release.

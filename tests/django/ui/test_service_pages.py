@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Callable, Iterator, Sequence
+from html import unescape
 from pathlib import Path
 
 import pytest
@@ -131,8 +133,9 @@ def test_every_figure_is_true_and_the_same_on_each_page_that_shows_it(page: GetP
 def test_a_young_release_is_not_reported_as_healthy_and_its_constant_load_is_flat(page: GetPage) -> None:
     until = str(START_MS + 53 * 60_000)
     assert "shop 1.5 has run too briefly for an automatic verdict" in page("/overview", until=until)
-    chart = page("/service", service="shop", until=until).partition("<figure")[2].partition("</figure>")[0]
-    assert set(re.findall(r": ([^<]+)</title>", chart)) == {"1"}
+    chart = json.loads(unescape(re.findall(r'data-chart="([^"]*)"', page("/service", service="shop", until=until))[0]))
+    assert set(chart["lines"][0]) == {1}
+    assert [mark["text"] for mark in chart["marks"]] == ["1.5"]
 
 
 def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_previous_release(page: GetPage) -> None:

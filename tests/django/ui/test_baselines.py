@@ -1,0 +1,69 @@
+"""Without a deploy, the pages compare a range with the time before, with the day before, and a host with the others."""
+
+import re
+from dataclasses import replace
+from html import unescape
+from statistics import fmean
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+
+from ingest.text.units import parse_stored_duration
+from ingest.wiring import processes
+from tests.django.test_call_storage import START_MS, push
+from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.traffic import Traffic
+from tests.support.model.in_process import in_process
+from tests.support.site.fakes import FixedInbox
+from tests.support.site.page_text import figures, open_row, text_of
+
+pytestmark = pytest.mark.django_db
+
+DAY_S, HOST = 86_400, "<i>web-2"
+LOAD, PAY = Work("load", 10, 5, 20), Work("pay", 20, 1, 60, library="recv")
+USUAL = View("POST /order", 1, (LOAD, PAY))
+SLOW = replace(USUAL, work=(LOAD, replace(PAY, wait_ms=500)))
+ORDER = {"service": "shop", "route": "/order", "method": "POST"}
+
+
+def milliseconds(text):
+    return 1000 * parse_stored_duration(text.replace(" ", ""))
+
+
+def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp_path):
+    traffic, today = Traffic(start_ms=START_MS), DAY_S + 300
+
+    def run(start_s, view, host):
+        return serve(traffic, (start_s, start_s + 300), [view], host=host, version="1")[USUAL.name]
+
+    yesterday = run(300, replace(USUAL, work=(LOAD,)), "web-1")
+    before = run(DAY_S, USUAL, "web-1") + run(DAY_S, USUAL, HOST)
+    others, slow = run(today, USUAL, "web-1"), run(today, SLOW, HOST)
+    with in_process(tmp_path, START_MS + 1000 * (today + 300)) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, traffic.profiles)
+
+        def page(path, start_s=today, **parameters):
+            times = {"from": START_MS + 1000 * start_s, "until": START_MS + 1000 * (start_s + 300) - 1}
+            html = deployment.get(path, {**times, **parameters}).decode()
+            assert HOST not in html
+            return html
+
+        assert 'id="outlier"' not in page("/endpoint", DAY_S, **ORDER)
+        html = page("/endpoint", **ORDER)
+        means = re.search(f"The host {HOST} is slower: its calls last (.+?), and all others (.+?)\\. ", text_of(html))
+        assert list(map(milliseconds, means.groups())) == pytest.approx([fmean(slow) / 1e6, fmean(others) / 1e6], 0.01)
+        link = dict(parse_qsl(urlsplit(unescape(re.search(r'href="([^"]+)">Compare it with', html)[1])).query))
+        cases = (
+            ({**ORDER, "baseline": "@before"}, others + slow, before, "the time before"),
+            ({**ORDER, "baseline": "@yesterday"}, others + slow, yesterday, "the day before"),
+            (link, slow, others, "every other host"),
+        )
+        for parameters, durations, baseline, title in cases:
+            html = page("/endpoint", **parameters)
+            assert milliseconds(figures(html)["mean"]) == pytest.approx(fmean(durations) / 1e6, 0.01)
+            assert milliseconds(re.search(f"Mean .+? ms (.+?) in {title}", text_of(html))[1]) == pytest.approx(
+                fmean(baseline) / 1e6, 0.01
+            )
+            assert "views.py:20" in open_row(html)
+        assert "worse" in page("/service", service="shop", query=link["query"], baseline="@others", verdicts=1)
+        assert "This baseline is not available" in page("/endpoint", **ORDER, baseline="@others")
