@@ -6,7 +6,7 @@ reported.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -105,11 +105,13 @@ def judge_releases(
     now_ms: int,
     known: Mapping[str, ReleaseAssessment],
     matchers: tuple[Matcher, ...] = (),
+    incidents_ms: Collection[int] = (),
 ) -> dict[str, ReleaseAssessment]:
     """Assess the releases of the services that ``matchers`` select. The result is keyed by service and version.
 
     A release is compared again whenever its number of profiles has doubled, because more profiles give a more reliable
-    result and some profiles arrive late. Raises QueryRejectedError and UnavailableError.
+    result and some profiles arrive late. It is judged only until the next of ``incidents_ms``, the times at which a
+    service got worse without a deploy. Raises QueryRejectedError and UnavailableError.
     """
     start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)
@@ -128,8 +130,9 @@ def judge_releases(
 
     def assessed(release: Release, last: ReleaseAssessment) -> ReleaseAssessment:
         is_due = last.before and start_ms <= release.first_seen_ms and not _is_young(last, now_ms)
-        for one, every in zip(types, recent, strict=True) if is_due else ():
-            before, after = _sides(one, release, label, tenant, now_ms)
+        until_ms = min((at_ms - 1 for at_ms in incidents_ms if at_ms > release.first_seen_ms), default=now_ms)
+        for cpu_type, every in zip(types, recent, strict=True) if is_due else ():
+            before, after = _sides(cpu_type, release, label, tenant, until_ms)
             if (profiles := whole(querier.count(after))) >= max(1, 2 * last.profiles):
                 comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
                 if (grown := slower(comparison)) is not None:

@@ -15,6 +15,7 @@ class CheckKind(StrEnum):
     """The checks that read profiles, in the order in which they run."""
 
     LIMITS = "limits"
+    RISES = "rises"  #: before the releases, which are not blamed for them
     RELEASES = "releases"
     STALLS = "stalls"
     MEMORY = "memory"
@@ -27,6 +28,7 @@ _PAUSE_FACTOR: Final = 100
 LONGEST_PAUSE_MS: Final = {
     CheckKind.LIMITS: 2 * MS_PER_MINUTE,
     CheckKind.RELEASES: 2 * MS_PER_MINUTE,
+    CheckKind.RISES: MS_PER_MINUTE,
     CheckKind.STALLS: 5 * MS_PER_MINUTE,
     CheckKind.MEMORY: 20 * MS_PER_MINUTE,
     CheckKind.USAGE: 20 * MS_PER_MINUTE,

@@ -86,6 +86,28 @@ LAST_RELEASE_MINUTES: Final = 180
 #: Minimum growth of a function's share, in percentage points.
 MIN_POINTS: Final = 2.0
 
+#: The period in which a rise without a deploy is looked for, in steps of a minute, and for how long one is reported.
+#: After that, the new level is the usual one.
+RISE_MINUTES: Final = 90
+MAX_RISE_HOURS: Final = 24
+#: The steps with calls before a rise, which show the usual variation, and from its start on, which show that it lasts.
+MIN_BASELINE_STEPS: Final = 10
+MIN_RISE_STEPS: Final = 7
+#: Spikes and bursts of up to this many steps are ignored, before a rise and within it.
+SPIKE_STEPS: Final = 3
+#: The smallest rise of a mean duration, as a factor and in nanoseconds. Load alone often causes less.
+MIN_DURATION_RISE_FACTOR: Final = 1.6
+MIN_DURATION_RISE_NS: Final = 20e6
+#: The same in standard errors. Hundreds of handlers are tested every minute, and adjacent minutes are correlated.
+MIN_RISE_ERRORS: Final = 6.0
+#: This fraction of the steps since the start must be high, and they must have this many calls.
+MIN_RISE_STEP_FRACTION: Final = 0.9
+MIN_RISE_CALLS: Final = 20
+#: The smallest rise of a failure rate, as a fraction of all calls and as a factor, and its probability by chance.
+MIN_FAILURE_RISE: Final = 0.03
+MIN_FAILURE_RISE_FACTOR: Final = 3.0
+RISE_LEVEL: Final = 1e-7
+
 #: For how many consecutive hours a service must have sent profiles, and for how many hours its silence is reported.
 SENT_HOURS: Final = 12
 STOPPED_HOURS: Final = 36

@@ -11,19 +11,21 @@ from typing import Final
 import msgspec
 import numpy as np
 
+from ingest.calls.kinds import CallKinds
 from ingest.findings.findings import Finding, FindingKind, Sparkline
 from ingest.findings.hours import HourlyProfiles, Hours
 from ingest.findings.load import judge_load
 from ingest.findings.memory import MemoryCheck
 from ingest.findings.memory_limit import judge_memory_limit
 from ingest.findings.releases import Draw, ReleaseAssessment, judge_releases
+from ingest.findings.rises import Rise, RiseCheck, rise_findings
 from ingest.findings.rollbacks import REPORTED_MS, judge_rollbacks, replacing, withdraw
 from ingest.findings.schedule import LONGEST_PAUSE_MS, SLICE_SECONDS, CheckKind, CheckRecord, due_services, has_elapsed
 from ingest.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.findings.stalls import StallCheck
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
 from ingest.incidents.reader import IncidentReader
-from ingest.profiles.call_types import STALLS
+from ingest.profiles.call_types import CALL_DURATION, STALLS
 from ingest.profiles.incidents import CGROUP_LIMIT, RESIDENT
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
@@ -54,6 +56,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     limits: tuple[Finding, ...] = ()  #: likewise
     incidents: tuple[Finding, ...] = ()  #: stuck calls and deaths, which are checked at every tick
     releases: dict[str, ReleaseAssessment] = {}
+    rises: dict[str, tuple[Rise, ...]] = {}  #: by service
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
     checks: dict[str, dict[str, CheckRecord]] = {}  #: by kind and service
     is_behind: bool = False  #: checks were due for which the last run had no time
@@ -73,7 +76,8 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     def findings(self) -> list[Finding]:
         """All current findings."""
         releases = (finding for one in self.releases.values() for finding in one.findings)
-        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *releases]
+        rises = (finding for service, own in self.rises.items() for finding in rise_findings(service, own))
+        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *rises, *releases]
 
     @property
     def failed(self) -> dict[str, list[str]]:
@@ -135,6 +139,7 @@ class AttentionWatch:
     draw: Draw
     monotonic: Callable[[], float]  #: in seconds
     pause_ms: int  #: the shortest pause between two checks of a service
+    kinds: CallKinds
 
     def analyse(
         self, tenant: str, release_label: str, state: AttentionState, last_push_ms: Mapping[str, int], now_ms: int
@@ -144,8 +149,8 @@ class AttentionWatch:
         Raises QueryRejectedError and UnavailableError if the services cannot be listed.
         """
         senders, checks, is_behind = self._senders(tenant, release_label, now_ms), {}, False
-        runs = zip(CheckKind, (self._limits, self._releases, self._stalls, self._memory, self._usage), strict=True)
-        for kind, run in runs:
+        runs = self._limits, self._rises, self._releases, self._stalls, self._memory, self._usage
+        for kind, run in zip(CheckKind, runs, strict=True):
             known = state.checks.get(kind, {})
             records = {one: known.get(one, CheckRecord()) for one in sorted(_to_check(kind, senders, state))}
             deadline = self.monotonic() + SLICE_SECONDS
@@ -182,13 +187,29 @@ class AttentionWatch:
         others = [known for known in state.limits if known.subject != scope.service]
         return msgspec.structs.replace(state, limits=_continued(filter(None, (*others, finding)), state.limits))
 
+    def _rises(self, scope: _Scope, state: AttentionState) -> AttentionState:
+        check = RiseCheck(
+            self.querier, self.comparer, self.kinds, scope.tenant, scope.release_label, scope.service, scope.now_ms
+        )
+        rises = state.rises | {scope.service: check.rises(state.rises.get(scope.service, ()))}
+        return msgspec.structs.replace(state, rises={service: own for service, own in rises.items() if own})
+
     def _releases(self, scope: _Scope, state: AttentionState) -> AttentionState:
         tenant, label, now_ms = scope.tenant, scope.release_label, scope.now_ms
         known = {key: one for key, one in state.releases.items() if one.service == scope.service}
         judged, rollbacks = {}, tuple[Finding, ...]()
         if label:
             judged = judge_releases(
-                self.querier, self.comparer, self.releases, self.draw, tenant, label, now_ms, known, scope.matchers
+                self.querier,
+                self.comparer,
+                self.releases,
+                self.draw,
+                tenant,
+                label,
+                now_ms,
+                known,
+                scope.matchers,
+                incidents_ms=[rise.since_ms for rise in state.rises.get(scope.service, ())],
             )
         listed = [one for one in state.rollbacks if _service_of(one) == scope.service]
         if label and (listed or any(one.finding for one in (*known.values(), *judged.values()))):
@@ -229,6 +250,8 @@ def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: AttentionS
         case CheckKind.LIMITS:
             limited = {service for service, sender in senders.items() if CGROUP_LIMIT in sender.types}
             return limited | {finding.subject for finding in state.limits}
+        case CheckKind.RISES:
+            return {service for service, sender in senders.items() if CALL_DURATION in sender.types} | {*state.rises}
         case CheckKind.RELEASES:
             listed = {one.service for one in state.releases.values() if one.finding or one.is_waiting}
             deployed = {service for service, one in senders.items() if len(one.releases - {""}) > 1}

@@ -35,6 +35,7 @@ _NAMES: Final = {
     FindingKind.LIMIT: "limit",
     FindingKind.DEATH: "died",
     FindingKind.RELEASE: "slower",
+    FindingKind.RISE: "slower",
     FindingKind.MEMORY: "memory",
     FindingKind.STALL: "stall",
     FindingKind.LOAD: "load",

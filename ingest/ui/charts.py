@@ -28,7 +28,7 @@ class TimeCharts:
     """Charts with one time axis of at least two steps."""
 
     grid: TimeGrid
-    releases: Sequence[tuple[int, str]]  #: start time and name, newest first
+    marks: Sequence[tuple[int, str]]  #: the times and names of releases, newest first
 
     def chart(self, title: str, lines: Mapping[str, Sequence[float | None]], unit: str = "") -> dict[str, Any]:
         """Return the context of ``time_chart.html``. ``lines`` has one value per step for each name.
@@ -41,7 +41,7 @@ class TimeCharts:
             "step": self.grid.step_ms,
             "unit": "%" if unit == "share" else unit,
             "lines": [[value and float(f"{factor * value:.4g}") for value in values] for values in lines.values()],
-            "marks": [{"time": at_ms, "text": name} for at_ms, name in reversed(self.releases)],
+            "marks": [{"time": at_ms, "text": name} for at_ms, name in reversed(self.marks)],
         }
         return {"title": title, "names": list(lines), "data": json.dumps(data, separators=(",", ":"))}
 

@@ -71,6 +71,8 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
+        if charts.grid != TimeGrid.of(scope.service):
+            timeline = CallTimeline(page.reader, all_releases, charts.grid, _MEASURES)
         second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
         context["charts"] = [charts.durations(timeline.steps), second]
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}

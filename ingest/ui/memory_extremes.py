@@ -42,7 +42,8 @@ def limit_panel(scope: ServiceScope) -> dict[str, Any]:
     """Return the usage of the cgroup that is closest to its limit, and a chart of the fullest cgroup at each time."""
     if CGROUP_LIMIT not in scope.service.types.every:
         return {}
-    reader, grid, charts = scope.page.incidents, TimeGrid.of(scope.service), scope.charts()
+    reader, charts = scope.page.incidents, scope.charts()
+    grid = charts.grid if charts else TimeGrid.of(scope.service)
     # The service's period ends within a step, so its last uploads may be a little later.
     end_ms = min(scope.whole.end_ms, scope.service.end_ms + _LATEST_MS // 2)
     latest = read_cgroups(reader, replace(scope.whole, start_ms=end_ms - _LATEST_MS, end_ms=end_ms), 1)
@@ -55,7 +56,7 @@ def limit_panel(scope: ServiceScope) -> dict[str, Any]:
         "usage": shown_bytes(fullest.usage.values[-1]),
         "limit": shown_bytes(fullest.limit),
         "host": host_of(fullest.usage.labels),
-        "chart": charts and charts.chart("Share of the memory limit", {"": shares}, shown_share),
+        "chart": charts and charts.chart("Share of the memory limit", {"": shares}, "share"),
     }
 
 

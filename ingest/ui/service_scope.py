@@ -89,9 +89,17 @@ class ServiceScope:
         return self.page.onward("/explore", **state | instant | parameters)
 
     def charts(self) -> TimeCharts | None:
-        """Return the axis of the service's charts, or None if the service ran too briefly for a chart."""
-        grid = TimeGrid.of(self.service)
-        return TimeCharts(grid, self.service.deployments) if grid.steps > 2 else None
+        """Return the axis of the service's charts, or None if the service ran too briefly for a chart.
+
+        If the baseline is the time before the range, the axis includes it.
+        """
+        grid, marks = TimeGrid.of(self.service), self.service.deployments
+        if self.before is not None and self.baseline_name == BEFORE and not self.baseline_release:
+            earlier = (grid.start_ms - self.before.start_ms) // grid.step_ms
+            if earlier <= 2 * grid.steps:  # otherwise the service ran in only a small part of the range
+                grid = TimeGrid(grid.start_ms - earlier * grid.step_ms, grid.step_ms, earlier + grid.steps)
+                marks = [*marks, (self.whole.start_ms, self.subject)]
+        return TimeCharts(grid, marks) if grid.steps > 2 else None
 
     def context(self) -> dict[str, Any]:
         """Return the context of ``service/base.html``."""

@@ -14,6 +14,7 @@ from django.conf import settings
 
 from ingest.adapters.alerting import attention_records
 from ingest.adapters.read_path.priority import in_background
+from ingest.calls.kinds import CallKinds
 from ingest.findings.alerts import alert_subject, charted_quantity, of_alerts
 from ingest.findings.current import of_inbox, of_server
 from ingest.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
@@ -116,8 +117,9 @@ def _judged(tenant: str, state: AttentionState, now_ms: int, monotonic: Callable
         service = row.document["service_name"]
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
+    kinds = CallKinds(processes.get_limits(tenant).health_check_routes)
     watch = AttentionWatch(
-        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, monotonic, _pause_ms()
+        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, monotonic, _pause_ms(), kinds
     )
     found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
     for problem, services in found.failed.items():

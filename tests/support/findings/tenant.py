@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import cast
 
+from ingest.calls.kinds import CallKinds
 from ingest.findings.findings import Finding
 from ingest.findings.watch import AttentionState, AttentionWatch
 from ingest.profiles.labels.profile_type import ProfileType
@@ -67,7 +68,9 @@ class Tenant:
         """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""
         querier = self.querier()
         history = cast("History", HourlySums(querier))
-        watch = AttentionWatch(querier, querier, history, Releases(querier, history), lambda *_: None, lambda: 0.0, 0)
+        watch = AttentionWatch(
+            querier, querier, history, Releases(querier, history), lambda *_: None, lambda: 0.0, 0, CallKinds("")
+        )
         state = watch.analyse(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS)
         assert not state.failed
         return state.findings

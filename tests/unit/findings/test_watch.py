@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 from msgspec.structs import replace
 
+from ingest.calls.kinds import CallKinds
 from ingest.findings.releases import waiting_releases
 from ingest.findings.schedule import CheckKind, CheckRecord, due_services
 from ingest.findings.watch import AttentionState, AttentionWatch
@@ -61,7 +62,14 @@ def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minut
     querier, state = tenant.querier(), AttentionState()
     history = HourlySums(querier)
     watch = AttentionWatch(
-        querier, comparer, history, Releases(querier, history), lambda *_: None, lambda: comparer.seconds, MINUTE_MS
+        querier,
+        comparer,
+        history,
+        Releases(querier, history),
+        lambda *_: None,
+        lambda: comparer.seconds,
+        MINUTE_MS,
+        CallKinds(""),
     )
     first_ms = NOW_MS - 7 * MINUTE_MS
     for now_ms in range(first_ms, NOW_MS, 15_000):

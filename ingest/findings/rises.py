@@ -1,0 +1,206 @@
+"""Detects routes and tasks that got slower, or began to fail, while their release stayed the same."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from ingest.calls.kinds import CallKinds
+from ingest.calls.measures import MEASURE_TABLE, Measure
+from ingest.calls.steps import totals_by_type
+from ingest.calls.summary import CallSummary
+from ingest.calls.totals import CallTotals
+from ingest.findings.change_points import duration_rise, failure_rise
+from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, service_page
+from ingest.findings.thresholds import MAX_RISE_HOURS, MIN_BASELINE_STEPS, MIN_POINTS, MIN_RISE_STEPS, RISE_MINUTES
+from ingest.profiles.call_types import CALLS, CPU_TIME
+from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection, whole
+from ingest.releases.analysis.call_changes import Cause, HandlerChange
+from ingest.releases.analysis.call_summary import describe_handler
+from ingest.releases.comparer import Comparer
+from ingest.service_stats.baselines import BEFORE
+from ingest.service_stats.outliers import read_outlier
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+
+_DETECTORS: Final = {Measure.FAILURES: failure_rise, Measure.DURATION: duration_rise}
+#: By then, the uploads of a minute have arrived.
+_DELIVERY_MS: Final = 30 * MS_PER_SECOND
+#: Maximum number of rises whose cause is looked up in one check. The others follow in later checks.
+_MAX_EXPLAINED: Final = 3
+#: Rises that begin within this time, and have the same cause, are one finding.
+_SAME_START_MS: Final = 3 * MS_PER_MINUTE
+
+
+class Rise(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A rise of one measure of one handler. It is stored, because its baseline leaves the period that a check reads."""
+
+    handler: Handler
+    measure: Measure
+    release: str
+    since_ms: int
+    before: float
+    after: float  #: the mean since the start, within the period that the last check read
+    excess: float  #: nanoseconds or failures per minute, for ranking
+    values: tuple[float | None, ...] = ()  #: the mean in each minute of that period
+    explained_ms: int = 0  #: when its cause was last looked for
+    cause: Cause | None = None
+    outlier: str = ""  #: such as ``host web-2``
+
+
+@dataclass(frozen=True, slots=True)
+class RiseCheck:
+    """One check of one service. Methods raise QueryRejectedError and UnavailableError."""
+
+    querier: Querier
+    comparer: Comparer
+    kinds: CallKinds
+    tenant: str
+    release_label: str
+    service: str
+    now_ms: int
+
+    def rises(self, known: Sequence[Rise]) -> tuple[Rise, ...]:
+        """Return the ``known`` rises that go on and the new ones, the worst first."""
+        by_release, rises = self._read(), {}
+        for (handler, release), totals in by_release.items():
+            for measure, detect in _DETECTORS.items():
+                calls = totals.measured_calls(measure)
+                if calls[-MIN_RISE_STEPS:].any() and (point := detect(calls, totals[measure])):
+                    since_ms = self._start_ms + point.step * MS_PER_MINUTE
+                    rises[handler, measure] = Rise(handler, measure, release, since_ms, point.before, point.after, 0.0)
+        # An earlier start and baseline take precedence, unless that rise is over.
+        every = {(rise.handler, rise.measure): self._updated(rise, by_release) for rise in rises.values()}
+        every |= {(rise.handler, rise.measure): kept for rise in known if (kept := self._updated(rise, by_release))}
+        ranked = sorted(filter(None, every.values()), key=lambda rise: (rise.measure is Measure.DURATION, -rise.excess))
+        unexplained = [rise for rise in ranked if self._needs_cause(rise)][:_MAX_EXPLAINED]
+        return tuple(self._explained(rise) if rise in unexplained else rise for rise in ranked)
+
+    @property
+    def _start_ms(self) -> int:
+        return ((self.now_ms - _DELIVERY_MS) // MS_PER_MINUTE - RISE_MINUTES) * MS_PER_MINUTE
+
+    @property
+    def _selection(self) -> Selection:
+        matchers, start_ms = (Matcher(LABEL_SERVICE_NAME, "=", self.service),), self._start_ms
+        return Selection((self.tenant,), matchers, CPU_TIME, start_ms, start_ms + RISE_MINUTES * MS_PER_MINUTE - 1)
+
+    def _read(self) -> dict[tuple[Handler, str], CallTotals]:
+        """Return the totals per minute of each handler and release. Streams and health checks have no durations."""
+        sel, tables = self._selection, defaultdict(lambda: CallTotals.zeros((RISE_MINUTES,), _DETECTORS))
+        if not self.querier.reads_all_of(sel):
+            return {}
+        duration, failures = MEASURE_TABLE[Measure.DURATION], MEASURE_TABLE[Measure.FAILURES]
+        assert failures.base_type is not None
+        types = CALLS, duration.profile_type, failures.profile_type, failures.base_type
+        group_by = (*HANDLER_LABELS, *filter(None, [self.release_label]))
+        for column, cells in enumerate(whole(totals_by_type(self.querier, sel, types, MS_PER_MINUTE, group_by))):
+            lines = np.zeros((len(cells.groups), RISE_MINUTES))
+            lines[cells.group, cells.step] = cells.total
+            for labels, line in zip(map(dict, cells.groups), lines, strict=True):
+                if (handler := handler_of(labels)) and (column > 1 or self.kinds.of(labels).has_latency):
+                    totals = tables[handler, labels.get(self.release_label, "")]
+                    arrays = totals.calls, totals[Measure.DURATION], totals[Measure.FAILURES]
+                    (*arrays, totals.measured_calls(Measure.FAILURES))[column][:] += line
+        return dict(tables)
+
+    def _updated(self, rise: Rise, by_release: Mapping[tuple[Handler, str], CallTotals]) -> Rise | None:
+        """Return a rise with its current level, in any release, or None if it is over."""
+        own = [totals for (handler, _), totals in by_release.items() if handler == rise.handler]
+        calls = np.sum([np.zeros(RISE_MINUTES), *(totals.measured_calls(rise.measure) for totals in own)], axis=0)
+        sums = np.sum([np.zeros(RISE_MINUTES), *(totals[rise.measure] for totals in own)], axis=0)
+        first = max(0, (rise.since_ms - self._start_ms) // MS_PER_MINUTE)
+        steps = first + np.flatnonzero(calls[first:])
+        if not len(steps) or self.now_ms - rise.since_ms > MAX_RISE_HOURS * MS_PER_HOUR:
+            return None
+        recent = steps[-MIN_RISE_STEPS:]
+        if sums[recent].sum() / calls[recent].sum() < _recovered_level(rise):
+            return None
+        after = float(sums[steps].sum() / calls[steps].sum())
+        excess = (after - rise.before) * float(calls[steps].sum()) / (RISE_MINUTES - first)
+        values = tuple(
+            total / count if count else None for total, count in zip(sums.tolist(), calls.tolist(), strict=True)
+        )
+        return msgspec.structs.replace(rise, after=after, excess=excess, values=values)
+
+    def _needs_cause(self, rise: Rise) -> bool:
+        """An unknown cause is looked for again when the rise has lasted twice as long, while its baseline is read."""
+        has_baseline = rise.since_ms - self._start_ms >= MIN_BASELINE_STEPS * MS_PER_MINUTE
+        return (
+            has_baseline and not rise.cause and self.now_ms - rise.since_ms >= 2 * (rise.explained_ms - rise.since_ms)
+        )
+
+    def _explained(self, rise: Rise) -> Rise:
+        """Add the line that accounts for a rise, and the host to which it is confined."""
+        release = [Matcher(self.release_label, "=", rise.release)] if rise.release else []
+        sel = replace(self._selection, matchers=(*self._selection.matchers, *release, *rise.handler.exact_matchers))
+        before, after = replace(sel, end_ms=rise.since_ms - 1), replace(sel, start_ms=rise.since_ms)
+        changes = whole(self.comparer.compare(before, after, MIN_POINTS / 100)).handlers or ()
+        cause = next((change.cause for change in changes if change.signs.get(rise.measure) == 1), None)
+        outlier = whole(read_outlier(self.querier, after)) if rise.measure is Measure.DURATION else None
+        confined = f"{outlier.label} {outlier.value}" if outlier else ""
+        return msgspec.structs.replace(rise, explained_ms=self.now_ms, cause=cause, outlier=confined)
+
+
+def _recovered_level(rise: Rise) -> float:
+    """Return the level below which a rise is over: a quarter of the way up, so that a finding does not flap."""
+    return rise.before + min((rise.after - rise.before) / 4, rise.before / 4 if rise.measure is Measure.DURATION else 1)
+
+
+def rise_findings(service: str, rises: Sequence[Rise]) -> Iterator[Finding]:
+    """Yield one finding for the rises that share their start and cause. ``rises`` has the worst first."""
+    groups: list[list[Rise]] = []
+    for rise in rises:
+        group = next((group for group in groups if _is_same_incident(group[0], rise)), None)
+        if group is None:
+            groups.append([rise])
+        else:
+            group.append(rise)
+    return (_finding(service, worst, others) for worst, *others in groups)
+
+
+def _is_same_incident(worst: Rise, rise: Rise) -> bool:
+    """A rise without a known cause joins any other that began with it."""
+    causes = {
+        rise.cause and (rise.cause.detail or rise.cause.site),
+        worst.cause and (worst.cause.detail or worst.cause.site),
+    }
+    is_simultaneous = abs(rise.since_ms - worst.since_ms) <= _SAME_START_MS
+    return rise.measure is worst.measure and is_simultaneous and len(causes - {None}) <= 1
+
+
+def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
+    is_failing = rise.measure is Measure.FAILURES
+    sides = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
+    change = HandlerChange(rise.handler, *sides, {rise.measure: 1.0}, {rise.measure: rise.cause} if rise.cause else {})
+    sentences = [f"{service} got {'worse' if is_failing else 'slower'} without a deploy: {describe_handler(change)}"]
+    if rise.outlier:
+        sentences.append(f"The {rise.outlier} accounts for it.")
+    more = ()
+    if others:
+        overview = service_page(service, rise.since_ms, baseline=BEFORE)
+        more = (Link(f"All {1 + len(others)} routes and tasks that got worse then", overview),)
+    site, show = rise.cause.site if rise.cause else None, "failed" * is_failing
+    return Finding(
+        kind=FindingKind.RISE,
+        subject="\0".join((service, rise.measure, *rise.handler)),
+        text=" ".join(sentences),
+        path=endpoint(service, rise.handler, site, rise.since_ms, baseline=BEFORE, show=show),
+        since_ms=rise.since_ms,
+        size=100 * rise.after if is_failing else rise.after / rise.before,
+        chart=Sparkline(
+            f"{'failed calls' if is_failing else 'mean duration'}, {RISE_MINUTES} minutes",
+            rise.values,
+            "share" if is_failing else "nanoseconds",
+        ),
+        more=more,
+        is_failing=is_failing,
+    )

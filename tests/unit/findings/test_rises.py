@@ -1,0 +1,94 @@
+"""A lasting rise without a deploy is a finding with its start and cause, and no release is blamed for it."""
+
+from dataclasses import replace
+from urllib.parse import parse_qsl, urlsplit
+
+import msgspec
+import numpy as np
+import pytest
+
+from ingest.calls.kinds import CallKinds
+from ingest.findings.findings import FindingKind
+from ingest.findings.schedule import CheckRecord
+from ingest.findings.watch import AttentionState, AttentionWatch
+from ingest.profiles.limits import DEFAULT_LIMITS
+from ingest.releases.comparer import PerCallComparer
+from ingest.releases.detection import Releases
+from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.traffic import Traffic
+from tests.support.findings.call_minutes import quiet_route
+from tests.support.querying.memory_sources import TENANT
+from tests.unit.releases.test_verdicts import FAILING, plus
+
+PAY = Work("pay", 20, 1, 60, library="recv")
+ORDER, REFUND = (
+    View(f"POST /{name}", rate, (Work(name, 10, 5, 20), PAY)) for name, rate in (("order", 0.4), ("refund", 0.2))
+)
+HEALTH = View("GET /healthz", 0.2, (PAY,))
+USUAL = [ORDER, REFUND, HEALTH]
+SLOW = [replace(view, work=(*view.work[:-1], replace(PAY, wait_ms=400))) for view in USUAL]
+
+
+def run(traffic, first_minute, end_minute, views, **labels):
+    serve(traffic, (60 * first_minute, 60 * end_minute), views, **{"version": "2", "host": "a", **labels})
+
+
+def states(traffic, *minutes):
+    """Yield the state after a check at each of the minutes. It is stored and loaded in between."""
+    (querier, calls), state = traffic.stored(), AttentionState()
+    kinds, releases = CallKinds(DEFAULT_LIMITS.health_check_routes), Releases(querier, None)
+    watch = AttentionWatch(
+        querier, PerCallComparer(querier, calls), None, releases, lambda *_: None, lambda: 0, 0, kinds
+    )
+    for minute in minutes:
+        now_ms = traffic.start_ms + minute * 60_000
+        # The check of hourly usage needs roll-ups, and is not due.
+        state = msgspec.structs.replace(state, checks={"usage": {"": CheckRecord(now_ms, 10**6)}})
+        state = watch.analyse(TENANT, "version", state, {}, now_ms)
+        state = msgspec.msgpack.decode(msgspec.msgpack.encode(state), type=AttentionState)
+        yield state
+
+
+def test_a_slow_downstream_service_is_one_finding_until_it_recovers_and_the_release_is_not_blamed():
+    traffic = Traffic()
+    run(traffic, 0, 10, USUAL, version="1")
+    run(traffic, 10, 22, USUAL)
+    run(traffic, 22, 50, SLOW)
+    run(traffic, 50, 60, USUAL)
+    early, detected, later, recovered = (state.findings for state in states(traffic, 25, 30, 50, 60))
+
+    assert early == recovered == []
+    for [finding] in (detected, later):
+        assert (finding.kind, finding.since_ms) == (FindingKind.RISE, traffic.start_ms + 22 * 60_000)
+        assert finding.text.startswith("shop got slower without a deploy: POST /order lasts 4")
+        assert "It waits in pay (views.py:20), which calls recv." in finding.text
+        assert [link.text for link in finding.more] == ["All 2 routes and tasks that got worse then"]
+        query = dict(parse_qsl(urlsplit(finding.path).query))
+        assert (query["route"], query["baseline"], query["line"]) == ("/order", "@before", "/srv/views.py:20")
+
+
+def test_a_slower_release_is_no_rise():
+    traffic = Traffic()
+    run(traffic, 0, 15, USUAL, version="1")
+    run(traffic, 15, 27, SLOW)
+    [state] = states(traffic, 27)
+    assert {finding.kind for finding in state.findings} == {FindingKind.RELEASE}
+
+
+def test_new_failures_name_their_exception_and_a_slow_host_is_named():
+    traffic = Traffic()
+    run(traffic, 0, 12, [ORDER, REFUND])
+    run(traffic, 0, 12, [ORDER], host="b")
+    run(traffic, 12, 24, [ORDER, plus(REFUND, replace(FAILING, chance=0.6))])
+    run(traffic, 12, 24, SLOW[:1], host="b")
+    [state] = states(traffic, 24)
+    failing, slower = (finding.text for finding in state.findings)
+    assert "POST /refund fails in" in failing
+    assert "was 0 %: KeyError, from views.py:91" in failing
+    assert slower.endswith("The host b accounts for it.")
+
+
+@pytest.mark.parametrize("per_minute", [5, 60, 600])
+def test_spikes_bursts_and_daily_load_are_no_rise(per_minute):
+    route = quiet_route(np.random.default_rng(per_minute), 3000, per_minute)
+    assert not any(route.has_rise(minute) for minute in range(90, 3000, 3))
