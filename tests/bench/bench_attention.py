@@ -17,11 +17,12 @@ import numpy as np
 
 from ingest.findings.load import HOURS_OF_WEEK
 from ingest.findings.releases import slower
-from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
+from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES, RISE_MINUTES
 from ingest.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
+from tests.support.findings.call_minutes import DAY_MINUTES, quiet_route
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 
@@ -31,6 +32,8 @@ HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
 SEEDS = sized(50, 1)
 #: The minimum length of the baseline before a release, in minutes.
 BEFORE = 60
+#: The routes of each service, and for how long they are watched.
+CALLS_PER_MINUTE, RISE_WEEK_MINUTES = (2, 10, 60, 600), sized(7 * DAY_MINUTES, 200)
 
 
 def figure(name: str, value: float, goal: str, **more: object) -> None:
@@ -77,6 +80,22 @@ def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) 
     return None
 
 
+def false_rises(rng: np.random.Generator) -> float:
+    """Return the rises without a deploy that are reported in a quiet week, at checks every other minute."""
+    minutes = range(RISE_MINUTES, RISE_WEEK_MINUTES, 2)
+    routes = (quiet_route(rng, RISE_WEEK_MINUTES, rate) for _ in range(SERVICES) for rate in CALLS_PER_MINUTE)
+    return sum(times_said([route.has_rise(minute) for minute in minutes]) for route in routes)
+
+
+def print_doubled_durations(rng: np.random.Generator) -> None:
+    """Print how often a doubled duration is found within ten minutes, two of which delivery and the schedule take."""
+    for rate in CALLS_PER_MINUTE:
+        starts = rng.integers(RISE_MINUTES, DAY_MINUTES - 10, SEEDS * 4).tolist()
+        routes = ((quiet_route(rng, DAY_MINUTES, rate).slower(start, 2), start) for start in starts)
+        detected = [any(route.has_rise(start + minute) for minute in range(8)) for route, start in routes]
+        figure(f"duration doubled at {rate} calls a minute, part found in ten minutes", statistics.mean(detected), "1")
+
+
 def main() -> None:
     """Print all figures."""
     rng = np.random.default_rng(1)
@@ -86,11 +105,13 @@ def main() -> None:
     wrong = {
         "load": false_sentences(services, Service.says_load),
         "memory": false_sentences(services, Service.says_memory),
+        "rises": false_rises(np.random.default_rng(2)),
         "releases": sum(one is not None for one in deploys) / WEEKS,
     }
     figure("false sentences a week, 20 services", sum(wrong.values()), "<= 1", **wrong)
     slower_releases = [minutes_until(load, choice, INNER[at % len(INNER)]) for at in range(SERVICES * WEEKS)]
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
+    print_doubled_durations(np.random.default_rng(3))
     time = np.arange(HOURS)
     rises: list[float | None] = []
     leaks: list[float | None] = []
