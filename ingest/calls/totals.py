@@ -9,6 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.calls.measures import MEASURE_TABLE, Measure
+from ingest.profiles.call_types import CALLS
+from ingest.profiles.labels.profile_type import ProfileType
 
 F64 = NDArray[np.float64]
 
@@ -32,6 +34,12 @@ class CallTotals:
     def measured_calls(self, measure: Measure) -> F64:
         """Return the numbers of calls to divide a measure's totals by."""
         return self.bases.get(measure, self.calls)
+
+    def of_type(self, profile_type: ProfileType) -> F64:
+        """Return the array that sums a profile type. Raises KeyError if there is none."""
+        arrays = {MEASURE_TABLE[measure].profile_type: totals for measure, totals in self.measures.items()}
+        arrays |= {MEASURE_TABLE[measure].base_type or CALLS: calls for measure, calls in self.bases.items()}
+        return self.calls if profile_type == CALLS else arrays[profile_type]
 
     def map(self, function: Callable[[F64], F64]) -> CallTotals:
         """Apply a function to every array."""

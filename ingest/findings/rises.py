@@ -95,21 +95,23 @@ class RiseCheck:
 
     def _read(self) -> dict[tuple[Handler, str], CallTotals]:
         """Return the totals per minute of each handler and release. Streams and health checks have no durations."""
-        sel, tables = self._selection, defaultdict(lambda: CallTotals.zeros((RISE_MINUTES,), _DETECTORS))
-        if not self.querier.reads_all_of(sel):
+        if not self.querier.reads_all_of(sel := self._selection):
             return {}
+        tables: dict[tuple[Handler, str], CallTotals] = defaultdict(
+            lambda: CallTotals.zeros((RISE_MINUTES,), _DETECTORS)
+        )
         duration, failures = MEASURE_TABLE[Measure.DURATION], MEASURE_TABLE[Measure.FAILURES]
         assert failures.base_type is not None
         types = CALLS, duration.profile_type, failures.profile_type, failures.base_type
         group_by = (*HANDLER_LABELS, *filter(None, [self.release_label]))
-        for column, cells in enumerate(whole(totals_by_type(self.querier, sel, types, MS_PER_MINUTE, group_by))):
+        by_type = whole(totals_by_type(self.querier, sel, types, MS_PER_MINUTE, group_by))
+        for profile_type, cells in zip(types, by_type, strict=True):
             lines = np.zeros((len(cells.groups), RISE_MINUTES))
             lines[cells.group, cells.step] = cells.total
+            is_of_failures = profile_type in (failures.profile_type, failures.base_type)
             for labels, line in zip(map(dict, cells.groups), lines, strict=True):
-                if (handler := handler_of(labels)) and (column > 1 or self.kinds.of(labels).has_latency):
-                    totals = tables[handler, labels.get(self.release_label, "")]
-                    arrays = totals.calls, totals[Measure.DURATION], totals[Measure.FAILURES]
-                    (*arrays, totals.measured_calls(Measure.FAILURES))[column][:] += line
+                if (handler := handler_of(labels)) and (is_of_failures or self.kinds.of(labels).has_latency):
+                    tables[handler, labels.get(self.release_label, "")].of_type(profile_type)[:] += line
         return dict(tables)
 
     def _updated(self, rise: Rise, by_release: Mapping[tuple[Handler, str], CallTotals]) -> Rise | None:
@@ -179,12 +181,14 @@ def _is_same_incident(worst: Rise, rise: Rise) -> bool:
 
 def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
     is_failing = rise.measure is Measure.FAILURES
-    sides = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
-    change = HandlerChange(rise.handler, *sides, {rise.measure: 1.0}, {rise.measure: rise.cause} if rise.cause else {})
+    left, right = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
+    change = HandlerChange(
+        rise.handler, left, right, {rise.measure: 1.0}, {rise.measure: rise.cause} if rise.cause else {}
+    )
     sentences = [f"{service} got {'worse' if is_failing else 'slower'} without a deploy: {describe_handler(change)}"]
     if rise.outlier:
         sentences.append(f"The {rise.outlier} accounts for it.")
-    more = ()
+    more: tuple[Link, ...] = ()
     if others:
         overview = service_page(service, rise.since_ms, baseline=BEFORE)
         more = (Link(f"All {1 + len(others)} routes and tasks that got worse then", overview),)
