@@ -51,12 +51,13 @@ def of_alerts(
         shown = unsilenced or firing
         alerts, first = [one.alert for one in shown], shown[0]
         page = f"/alerts?{urlencode({'rule': group.id})}"
-        is_one_service = "service_name" in common_pairs([alert.labels for alert in alerts])
+        service = dict(common_pairs([alert.labels for alert in alerts])).get("service_name", "")
         yield Finding(
             kind=FindingKind.ALERT,
             subject=group.id,
+            service=service,
             text=_text(group.rule.name, alerts),
-            path=explore_path(min(alerts, key=lambda alert: alert.active_ms), tenant) if is_one_service else page,
+            path=explore_path(min(alerts, key=lambda alert: alert.active_ms), tenant) if service else page,
             since_ms=min(alert.fired_ms for alert in alerts),
             size=_LEVEL_FACTOR**first.level * len(alerts) if unsilenced else 0.5,
             chart=charts.get(alert_subject(first.alert)) if len(alerts) == 1 else None,

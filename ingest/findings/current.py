@@ -52,6 +52,7 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         sender = service or f"an unnamed service, sent by {client or 'an unknown client'},"
         yield Finding(
             kind=FindingKind.REFUSED,
+            service=service,
             subject=f"{service}\0{client}\0{reason}",
             text=f"Profiles of {sender} are rejected: {why}",
             path=f"/inbox?{urlencode({'show': 'rejected', **({'service_name': service} if service else {})})}",

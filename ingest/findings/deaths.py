@@ -53,6 +53,10 @@ def _finding(reader: IncidentReader, sel: Selection, deaths: Sequence[Death]) ->
     return Finding(
         kind=FindingKind.DEATH,
         subject=death.service,
+        service=death.service,
+        title=f"{len(deaths)} processes died" if earlier else "A process died",
+        change=cause,
+        cause=line,
         text=" ".join(sentences),
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),
         since_ms=death.time_ms,

@@ -72,7 +72,17 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     severity: str = ""  #: an alert's ``severity`` label
     level: str = ""  #: for an alert: the name of its severity level in lower case, or ``silenced``
     details: tuple[str, ...] = ()  #: labels that identify the alerts
+    service: str = ""  #: empty unless the finding is about one service
+    #: The short form, for a row below the service. Without a title, the row shows ``text``.
+    title: str = ""
+    change: str = ""  #: the figure before and after
+    cause: str = ""
     is_failing: bool = False  #: for a release: calls fail more often
+
+    @property
+    def is_silenced(self) -> bool:
+        """Whether the finding is about alerts that are all silenced."""
+        return self.level == "silenced"
 
     @property
     def id(self) -> str:
@@ -94,10 +104,13 @@ class Dismissal(msgspec.Struct, frozen=True):
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort findings for display: by kind, then by severity, then newest first."""
-    return sorted(
-        findings, key=lambda one: (_RANKS[one.kind], not one.is_failing, -one.size, -one.since_ms, one.subject)
-    )
+    """Sort findings for display: by kind, then by severity, then newest first. Silenced alerts come last."""
+
+    def rank(finding: Finding) -> tuple[bool, int, bool, float, int, str]:
+        kind, is_silenced = _RANKS[finding.kind], finding.is_silenced
+        return is_silenced, kind, not finding.is_failing, -finding.size, -finding.since_ms, finding.subject
+
+    return sorted(findings, key=rank)
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.findings.briefs import ARROW
 from ingest.findings.findings import Finding, FindingKind, Sparkline, difference, explore
 from ingest.findings.hours import HourlyProfiles, Hours, drawn
 from ingest.findings.releases import slower
@@ -126,6 +127,10 @@ def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Ho
     return Finding(
         kind=FindingKind.LOAD,
         subject=service,
+        service=service,
+        title="More CPU than usual",
+        change=f"{found.usually:.2g}{ARROW}{found.cores:.2g} cores",
+        cause="" if changed is None else changed.findings[0].function,
         text=(
             f"{service} uses {found.cores:.2g} cores; it usually uses {found.usually:.2g} at this time of the "
             f"week.{cause}"

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 
+from ingest.findings.briefs import brief_sizes
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, explore, service_page
 from ingest.findings.hours import drawn
 from ingest.findings.leaks import Leak, find_leaks
@@ -128,6 +129,10 @@ class MemoryCheck:
         return Finding(
             kind=FindingKind.MEMORY,
             subject=service,
+            service=service,
+            title=f"Memory of {name}" if name else "Memory",
+            change=brief_sizes(leak.growth.before, leak.growth.after),
+            cause=function,
             text=text,
             path=explore(selection, function=function),
             more=(Link("All processes", service_page(service, since_ms, tab="memory")),),

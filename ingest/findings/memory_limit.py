@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.findings.briefs import ARROW
 from ingest.findings.findings import Finding, FindingKind, Sparkline, service_page
 from ingest.findings.hours import drawn
 from ingest.findings.thresholds import (
@@ -79,6 +80,9 @@ def judge_memory_limit(reader: IncidentReader, tenant: str, service: str, now_ms
     return Finding(
         kind=FindingKind.LIMIT,
         subject=service,
+        service=service,
+        title=f"Memory limit of {limit} in about {counted(left_minutes, 'minute')}",
+        change=f"{before}{ARROW}{now}",
         text=(
             f"At this rate, {service}{f' on {host}' if host else ''} reaches its memory limit of {limit} in about "
             f"{counted(left_minutes, 'minute')}. It grew from {before} to {now} in {period}."

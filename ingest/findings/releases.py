@@ -6,13 +6,15 @@ reported.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import msgspec
 
 from ingest.calls.measures import Measure
+from ingest.findings.briefs import ARROW, brief_cause, brief_change
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, difference, endpoint, explore, service_page
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -189,9 +191,11 @@ class _ReleaseFindings:
     after: Selection
 
     def of(self, found: Comparison, draw: Draw) -> Iterator[Finding]:
-        """Yield a finding for each worse route or task, and one for the functions that these do not explain."""
-        handlers = found.handlers or ()
-        yield from (self._of_handler(one, len(handlers)) for one in handlers[:_MAX_LISTED])
+        """Yield a finding for each cause of worse routes and tasks, and one for the functions that remain."""
+        handlers, by_cause = found.handlers or (), defaultdict(list)
+        for change in handlers[:_MAX_LISTED]:
+            by_cause[brief_cause(change.cause) or change.handler].append(change)
+        yield from (self._of_handler(worst, others, len(handlers)) for worst, *others in by_cause.values())
         if causes := further_causes(found):
             yield self._of_functions(replace(found, findings=tuple(causes), handlers=()), draw)
 
@@ -201,39 +205,51 @@ class _ReleaseFindings:
             return f"{service} was rolled back from {self.release.before} to {value} and {change}"
         return f"{service} {value} {change}" if names_release else f"{service} {change}"
 
-    def _of_handler(self, one: HandlerChange, count: int) -> Finding:
+    def _of_handler(self, change: HandlerChange, others: Sequence[HandlerChange], count: int) -> Finding:
         service, from_ms = self.release.service_name, self.after.start_ms
         releases = {"release": self.release.value, "baseline": self.release.before}
-        is_failing = one.signs.get(Measure.FAILURES) == 1
+        is_failing = change.signs.get(Measure.FAILURES) == 1
         path = overview = service_page(service, from_ms, tab="releases", **releases)
-        if one.handler.name:
-            site = one.cause.site if one.cause else None
-            path = endpoint(service, one.handler, site, from_ms, **releases, show="failed" * is_failing)
+        if change.handler.name:
+            site = change.cause.site if change.cause else None
+            path = endpoint(service, change.handler, site, from_ms, **releases, show="failed" * is_failing)
         sides = (
-            replace(sel, matchers=(*sel.matchers, *one.handler.exact_matchers)) for sel in (self.before, self.after)
+            replace(sel, matchers=(*sel.matchers, *change.handler.exact_matchers)) for sel in (self.before, self.after)
         )
         more = [Link(f"Compare with {self.release.before}", difference(*sides))]
-        more += [Link(f"All {count} routes and tasks that got worse", overview)] * (count > _MAX_LISTED)
+        more += [Link(f"All {count} routes and tasks that got worse", overview)] * bool(others or count > _MAX_LISTED)
+        and_more = f" and {len(others)} more" if others else ""
+        affected = ", ".join(other.handler.title or "all calls" for other in others)
+        also = affected and f" The same cause affects {affected}."
         title = self._title("got worse" if is_failing else "got slower", names_release=False)
         return Finding(
             kind=FindingKind.RELEASE,
-            subject="\0".join((service, self.release.value, *one.handler)),
-            text=f"{title}: {describe_handler(one, self.release.value)}",
+            subject="\0".join((service, self.release.value, *change.handler)),
+            text=f"{title}: {describe_handler(change, self.release.value)}{also}",
+            service=service,
+            title=f"{change.handler.title or 'All calls'}{and_more} in {self.release.value}",
+            change=brief_change(change),
+            cause=brief_cause(change.cause),
             path=path,
             since_ms=self.release.first_seen_ms,
-            size=one.points,
+            size=change.points,
             more=tuple(more),
             is_failing=is_failing,
         )
 
     def _of_functions(self, found: Comparison, draw: Draw) -> Finding:
-        kind, function = self.after.profile_type, found.findings[0].function
+        kind, worst = self.after.profile_type, found.findings[0]
+        function = worst.function
         assert kind is not None
         about = (*self.after.matchers, Matcher("function", "=", function), Matcher("profile_type", "=", kind.id))
         return Finding(
             kind=FindingKind.RELEASE,
             subject=f"{self.release.service_name}\0{self.release.value}",
             text=f"{self._title('got slower', names_release=True)}: {sentence(found, kind, MIN_POINTS / 100)}",
+            service=self.release.service_name,
+            title=f"Release {self.release.value}",
+            change=f"{100 * worst.left_share:.0f} %{ARROW}{100 * worst.right_share:.0f} % of CPU",
+            cause=function,
             path=explore(self.after, self.release.first_seen_ms, function=function),
             since_ms=self.release.first_seen_ms,
             size=found.findings[0].code_points,

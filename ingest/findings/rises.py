@@ -15,6 +15,7 @@ from ingest.calls.measures import MEASURE_TABLE, Measure
 from ingest.calls.steps import totals_by_type
 from ingest.calls.summary import CallSummary
 from ingest.calls.totals import CallTotals
+from ingest.findings.briefs import brief_cause, brief_change
 from ingest.findings.change_points import duration_rise, failure_rise
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, service_page
 from ingest.findings.thresholds import MAX_RISE_HOURS, MIN_BASELINE_STEPS, MIN_POINTS, MIN_RISE_STEPS, RISE_MINUTES
@@ -22,9 +23,10 @@ from ingest.profiles.call_types import CALLS, CPU_TIME
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.releases.analysis.call_changes import Cause, HandlerChange
+from ingest.releases.analysis.call_changes import HandlerChange
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.comparer import Comparer
 from ingest.service_stats.baselines import BEFORE
@@ -52,7 +54,9 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True):
     excess: float  #: nanoseconds or failures per minute, for ranking
     values: tuple[float | None, ...] = ()  #: the mean in each minute of that period
     explained_ms: int = 0  #: when its cause was last looked for
-    cause: Cause | None = None
+    site: CallSite | None = None  #: the line that accounts for it
+    cause: str = ""  #: that line and what it calls, in short
+    detail: str = ""  #: only what it calls or raises
     outlier: str = ""  #: such as ``host web-2``
 
 
@@ -149,7 +153,14 @@ class RiseCheck:
         cause = next((change.cause for change in changes if change.signs.get(rise.measure) == 1), None)
         outlier = whole(read_outlier(self.querier, after)) if rise.measure is Measure.DURATION else None
         confined = f"{outlier.label} {outlier.value}" if outlier else ""
-        return msgspec.structs.replace(rise, explained_ms=self.now_ms, cause=cause, outlier=confined)
+        return msgspec.structs.replace(
+            rise,
+            explained_ms=self.now_ms,
+            site=cause and cause.site,
+            cause=brief_cause(cause),
+            detail=cause.detail if cause else "",
+            outlier=confined,
+        )
 
 
 def _recovered_level(rise: Rise) -> float:
@@ -171,33 +182,29 @@ def rise_findings(service: str, rises: Sequence[Rise]) -> Iterator[Finding]:
 
 def _is_same_incident(worst: Rise, rise: Rise) -> bool:
     """A rise without a known cause joins any other that began with it."""
-    causes = {
-        rise.cause and (rise.cause.detail or rise.cause.site),
-        worst.cause and (worst.cause.detail or worst.cause.site),
-    }
+    causes = {rise.detail or rise.cause, worst.detail or worst.cause}
     is_simultaneous = abs(rise.since_ms - worst.since_ms) <= _SAME_START_MS
-    return rise.measure is worst.measure and is_simultaneous and len(causes - {None}) <= 1
+    return rise.measure is worst.measure and is_simultaneous and len(causes - {""}) <= 1
 
 
 def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
     is_failing = rise.measure is Measure.FAILURES
     left, right = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
-    change = HandlerChange(
-        rise.handler, left, right, {rise.measure: 1.0}, {rise.measure: rise.cause} if rise.cause else {}
-    )
+    change = HandlerChange(rise.handler, left, right, {rise.measure: 1.0}, {})
     sentences = [f"{service} got {'worse' if is_failing else 'slower'} without a deploy: {describe_handler(change)}"]
+    if rise.cause:
+        sentences.append(f"The cause is {rise.cause}.")
     if rise.outlier:
         sentences.append(f"The {rise.outlier} accounts for it.")
     more: tuple[Link, ...] = ()
     if others:
         overview = service_page(service, rise.since_ms, baseline=BEFORE)
         more = (Link(f"All {1 + len(others)} routes and tasks that got worse then", overview),)
-    site, show = rise.cause.site if rise.cause else None, "failed" * is_failing
     return Finding(
         kind=FindingKind.RISE,
         subject="\0".join((service, rise.measure, *rise.handler)),
         text=" ".join(sentences),
-        path=endpoint(service, rise.handler, site, rise.since_ms, baseline=BEFORE, show=show),
+        path=endpoint(service, rise.handler, rise.site, rise.since_ms, baseline=BEFORE, show="failed" * is_failing),
         since_ms=rise.since_ms,
         size=100 * rise.after if is_failing else rise.after / rise.before,
         chart=Sparkline(
@@ -206,5 +213,9 @@ def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
             "share" if is_failing else "nanoseconds",
         ),
         more=more,
+        service=service,
+        title=rise.handler.title + (f" and {len(others)} more" if others else ""),
+        change=brief_change(change),
+        cause=", on ".join(filter(None, (rise.cause, rise.outlier))),
         is_failing=is_failing,
     )

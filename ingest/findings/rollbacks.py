@@ -43,6 +43,7 @@ def judge_rollbacks(
             )
             yield Finding(
                 kind=FindingKind.ROLLBACK,
+                service=service,
                 subject=f"{service}\0{rollback.withdrawn}",
                 text=f"{service} was rolled back from {rollback.withdrawn} to {current.value}.",
                 path=difference(older, newer),

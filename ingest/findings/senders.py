@@ -94,6 +94,7 @@ def _finding(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> F
     sum_of_all = np.nansum([sent[service] for service in services], axis=0)
     return Finding(
         kind=FindingKind.SILENT,
+        service="" if more else first,
         subject="\0".join(services),
         text=f"{names} stopped sending profiles. Until then, profiles arrived every hour.",
         path="/inbox" if more else f"/inbox?{urlencode({'service_name': first})}",

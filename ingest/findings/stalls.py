@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.findings.briefs import brief_site
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
 from ingest.findings.thresholds import (
     MIN_RUNTIME_STALL_FRACTION,
@@ -174,6 +175,10 @@ class StallCheck:
         return Finding(
             kind=FindingKind.STALL,
             subject=service,
+            service=service,
+            title=f"Event loop, in {handler.title}" if handler else "Event loop",
+            change=f"{count} stalls of {average}",
+            cause=brief_site(site) or cause.strip(),
             text=f"The event loop of {name} stalled {count} times in {period}, for {average} on average.{cause}",
             path=endpoint(service, handler, site, since_ms, release=version) if handler else stacks,
             more=(Link("Stacks of the stalls", stacks),) if handler else (),
@@ -203,9 +208,8 @@ class StallCheck:
         site, handler, value = self._main_site(stalls, selection, profile)
         if site is None:
             return "".join(sentences), None, None
-        code = f"{site.function} ({site.position})" if site.position else site.function
         route = "" if handler is None else f" in {handler.title}"
-        cause = f" {code}{route} causes {_percent(value, total)} of the stalled time."
+        cause = f" {brief_site(site)}{route} causes {_percent(value, total)} of the stalled time."
         return "".join((cause, *sentences)), handler, site
 
     def _main_site(

@@ -59,6 +59,10 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
     from_ms = first.since_ms - MS_PER_HOUR // 2
     return Finding(
         kind=FindingKind.STUCK,
+        service=first.service,
+        title=subject,
+        change=f"{counted(count, 'call')}, up to {age}",
+        cause=stack.title,
         subject=f"{first.service}\0{first.handler.title}",
         text=f"{counted(count, 'call')} of {subject} in {first.service} {state}. {usual}",
         path=endpoint(first.service, first.handler, None, from_ms),

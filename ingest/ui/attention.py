@@ -1,4 +1,4 @@
-"""The home page: the findings that need attention, each with a sparkline, and then all services."""
+"""The home page: all services, the worst first, each with its findings."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE, NS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_cores, shown_duration, shown_number, shown_share
-from ingest.ui.fleet import fleet_page
+from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
@@ -57,7 +57,15 @@ def home(request: HttpRequest) -> HttpResponse:
 @require_safe
 def overview(request: HttpRequest) -> HttpResponse:
     """Show the home page for any time range. The findings are shown even if profiles cannot be queried."""
-    return fleet_page(request, "home", service_table, {"origin": origin(request), **_findings(request)})
+    context: dict[str, Any] = {"origin": origin(request), **_findings(request)}
+    findings = context.get("findings", [])
+
+    def filled(page: FleetPage) -> dict[str, Any]:
+        table = service_table(page, findings)
+        listed = {row["name"] for row in table["rows"]} - {""}
+        return {**table, "unlisted": [finding for finding in findings if finding["service"] not in listed]}
+
+    return fleet_page(request, "home", filled, {**context, "unlisted": findings})
 
 
 def _findings(request: HttpRequest) -> dict[str, Any]:
@@ -68,7 +76,8 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
     is_admin = person.may(tenant, Scope.ADMIN)
     found, now_ms = get_attention(tenant, person.name, may_silence=is_admin), _now_ms()
     return {
-        "findings": [_shown(one, tenant, now_ms) for one in found.findings],
+        "findings": [_shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced],
+        "silenced": [_shown(finding, tenant, now_ms) for finding in found.findings if finding.is_silenced],
         "aside": [_shown(one, tenant, now_ms) for one in found.aside],
         "waiting": [
             (one.text, with_tenant(reverse("service", query={"service": one.service}), tenant)) for one in found.waiting
@@ -118,7 +127,11 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
         "id": one.id,
         "kind": kind,
         "text": one.text,
-        "badge": "silenced" if one.level == "silenced" else one.severity or kind,
+        "service": one.service,
+        "title": one.title,
+        "change": one.change,
+        "cause": one.cause,
+        "badge": "silenced" if one.is_silenced else one.severity or kind,
         "level": one.level,
         "details": one.details,
         "advice": one.advice,

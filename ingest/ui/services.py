@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -25,23 +25,37 @@ _ORDERS: Final[dict[str, Callable[[ServiceSummary], float | None]]] = {
     "cores": lambda one: None if one.has_stopped else one.cores,
     "memory": lambda one: one.memory,
 }
+#: A service's further findings are folded away, so that the worst services fit on one screen.
+_MAX_OPEN_FINDINGS: Final = 3
 
 
-def service_table(page: FleetPage) -> dict[str, Any]:
-    """Return the context of the table."""
-    found = with_calls(page.reader, page.selection, read_services(page.reader, page.selection), by_handler=False)
+def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Return the context of the table. Unless the user sorts it, services are in the order of their worst findings."""
+    services = with_calls(page.reader, page.selection, read_services(page.reader, page.selection), by_handler=False)
     order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
-    order = order if order in _ORDERS else "cores"
-    found.sort(key=lambda one: (-(_ORDERS[order](one) or 0), one.name.casefold()))
-    rows = [_row(page, one) for one in found]
+    figure = _ORDERS.get(order, _ORDERS["cores"])
+    services.sort(key=lambda service: (-(figure(service) or 0), service.name.casefold()))
+    by_service: dict[str, list[Mapping[str, Any]]] = {}
+    for finding in findings:
+        if finding["service"]:
+            by_service.setdefault(finding["service"], []).append(finding)
+    if order not in _ORDERS:
+        ranks = {name: rank for rank, name in enumerate(by_service)}
+        services.sort(key=lambda service: ranks.get(service.name, len(ranks)))
+        order = "" if any(service.name in ranks for service in services) else "cores"
+    rows = [_row(page, service) | _folded(by_service.get(service.name, [])) for service in services]
     return {
         "rows": rows,
-        "young": [row for row, one in zip(rows, found, strict=True) if _is_young(one)],
-        "has_calls": any(one.summary("").calls for one in found),
+        "young": [row for row, service in zip(rows, services, strict=True) if _is_young(service)],
+        "has_calls": any(service.summary("").calls for service in services),
         "order": order,
         "size": sparklines.VIEW_BOX,
         "week_address": page.link("/overview", {"from": "now-7d"}),
     }
+
+
+def _folded(findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    return {"findings": findings[:_MAX_OPEN_FINDINGS], "further_findings": findings[_MAX_OPEN_FINDINGS:]}
 
 
 def service_figures(one: ServiceSummary, release: str) -> dict[str, Any]:

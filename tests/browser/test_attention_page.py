@@ -85,7 +85,9 @@ def first_page(open_page: OpenPage, troubled: Cluster) -> Page:
 
 
 def test_a_slower_release_leads_to_its_source_text_in_one_click(first_page: Page) -> None:
-    first_page.get_by_role("link", name="checkout 1.5.0 got slower: load_tax_rate is new").click()
+    first_page.locator(".finding", has_text="checkout 1.5.0 got slower").get_by_role(
+        "link", name="Release 1.5.0"
+    ).click()
     expect(first_page.locator("#lines")).to_contain_text("python_checkout/app.py")
     hottest = first_page.locator("#lines .hottest")
     expect(hottest.get_by_role("rowheader")).to_have_text("78")
@@ -97,7 +99,7 @@ def test_a_leaking_pod_leads_to_the_allocating_function_on_a_phone(open_page: Op
     page = open_page(size=(390, 844), port=troubled.port)
     page.goto("/")
     assert fits_its_width(page)
-    page.get_by_role("link", name="Memory of sessions-a (sessions) only grows").click()
+    page.get_by_role("link", name="Memory of sessions-a").click()
     panel = page.get_by_role("region", name="remember_session")
     expect(panel.get_by_role("heading", name="remember_session")).to_be_in_viewport(ratio=1)
     expect(panel.locator("#function-scope")).to_contain_text('pod="sessions-a"')

@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import replace
+from functools import partial
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -14,10 +15,22 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
+from tests.support.profiles.pprof_model import Profile, Sample
 
 MINUTE_MS, USUAL_MINUTES, SLOW_MINUTES = 60_000, 20, 10
+SERVICES, FINDINGS = 20, 14
 PAY = Work("pay", 20, 1, 60, library="recv")
 ORDER = View("POST /order", 0.5, (Work("load", 10, 5, 20), PAY))
+
+
+def push_calls(cluster, start_ms, service, factor):
+    """Push a service whose calls last ``factor`` times as long during the incident."""
+    for minute in range(USUAL_MINUTES + SLOW_MINUTES):
+        duration_ns = 60 * 10**8 * (factor if minute >= USUAL_MINUTES else 1)
+        samples = [Sample((("/", "", 0),), (60, duration_ns), (("method", "GET"), ("route", "/")))]
+        types, time_ns = (("calls", "count"), ("duration", "nanoseconds")), (start_ms + minute * MINUTE_MS) * 10**6
+        profile = Profile(samples, types, ("", ""), 0, time_ns, MINUTE_MS * 10**6)
+        assert push(cluster, profile.encode(), {"__name__": "calls", "service_name": service}) == 200
 
 
 @pytest.fixture(scope="module")
@@ -37,10 +50,26 @@ def incident(tmp_path_factory):
         # The counts come last, so that no check sees a rise before its stacks have arrived.
         for labels, profile in sorted(traffic.profiles, key=lambda pushed: pushed[0][0] == ("__name__", "calls")):
             assert push(cluster, profile, dict(labels)) == 200
-        wait_for(lambda: is_listed(cluster, "without a deploy"), 300, "the rise is a finding")
+        for number in range(1, SERVICES):
+            push_calls(cluster, traffic.start_ms, f"service-{number:02}", factor=3 if number < FINDINGS else 1)
+        for service in ("shop", *(f"service-{number:02}" for number in range(1, FINDINGS))):
+            wait_for(partial(is_listed, cluster, f"{service} got slower without a deploy"), 300, f"a rise of {service}")
         yield cluster, traffic.start_ms + 1000 * start_s
     finally:
         cluster.kill_everything()
+
+
+def test_the_first_screen_shows_the_worst_services_with_their_findings(open_page, incident):
+    page = open_page(port=incident[0].port, size=(1440, 900))
+    page.goto("/")
+    expect(page.locator("#services .finding")).to_have_count(FINDINGS)
+    expect(page.locator("#services tbody th").first).to_have_text("shop")
+    expect(page.locator(".finding-cause").first).to_have_text("pay (views.py:20): recv, on host web-2")
+    for rank in range(3):
+        expect(page.locator(".service-findings").nth(rank)).to_be_in_viewport(ratio=1)
+    page.locator(".finding summary").first.click()
+    expect(page.get_by_role("button", name="Dismiss")).to_be_visible()
+    picture(page, "incident-first-screen", whole=False)
 
 
 def test_the_finding_leads_to_the_line_and_then_to_the_host(open_page, incident):

@@ -22,6 +22,10 @@ class FindingShownResponse(serializers.Serializer):
     id = serializers.CharField(help_text="Stable identifier of the finding.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     text = serializers.CharField()
+    service = serializers.CharField(help_text="Empty unless the finding is about one service.")
+    title = serializers.CharField(help_text="What is wrong, in short. Empty if there is only `text`.")
+    change = serializers.CharField(help_text="The figure before and after, in short. May be empty.")
+    cause = serializers.CharField(help_text="The responsible code, in short. May be empty.")
     advice = serializers.CharField(help_text="Recommended action, if one is known.")
     severity = serializers.CharField(help_text="If the finding is an alert, its `severity` label. Otherwise empty.")
     details = serializers.ListField(
@@ -80,10 +84,14 @@ def _finding(one: Finding, is_aside: bool) -> dict[str, Any]:
         "id": one.id,
         "kind": one.kind,
         "text": one.text,
+        "service": one.service,
+        "title": one.title,
+        "change": one.change,
+        "cause": one.cause,
         "advice": one.advice,
         "severity": one.severity,
         "details": one.details,
-        "is_silenced": one.level == "silenced",
+        "is_silenced": one.is_silenced,
         "path": one.path,
         "since_ms": one.since_ms or None,
         "is_aside": is_aside,

@@ -61,7 +61,7 @@ def test_without_findings_the_page_says_nothing_needs_attention(client: Client, 
 def test_a_finding_is_a_link_with_a_chart_and_its_text_is_escaped(client: Client, inbox: FixedInbox) -> None:
     judged(text=HOSTILE)
     found = page(client)
-    assert '<a class="sentence" href="/explore?q=a">&lt;script&gt;alert(1)&lt;/script&gt;</a>' in found
+    assert '<a class="sentence whole" href="/explore?q=a">&lt;script&gt;alert(1)&lt;/script&gt;</a>' in found
     assert HOSTILE not in found
     assert 'd="M60.0 23.5L120.0 1.0"' in found
 

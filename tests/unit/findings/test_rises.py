@@ -1,5 +1,6 @@
 """A lasting rise without a deploy is a finding with its start and cause, and no release is blamed for it."""
 
+import re
 from dataclasses import replace
 from urllib.parse import parse_qsl, urlsplit
 
@@ -61,7 +62,8 @@ def test_a_slow_downstream_service_is_one_finding_until_it_recovers_and_the_rele
     for [finding] in (detected, later):
         assert (finding.kind, finding.since_ms) == (FindingKind.RISE, traffic.start_ms + 22 * 60_000)
         assert finding.text.startswith("shop got slower without a deploy: POST /order lasts 4")
-        assert "It waits in pay (views.py:20), which calls recv." in finding.text
+        assert (finding.title, finding.cause) == ("POST /order and 1 more", "pay (views.py:20): recv")
+        assert re.fullmatch(r"8\d(\.\d)? ms → 4\d\d ms", finding.change)
         assert [link.text for link in finding.more] == ["All 2 routes and tasks that got worse then"]
         query = dict(parse_qsl(urlsplit(finding.path).query))
         assert (query["route"], query["baseline"], query["line"]) == ("/order", "@before", "/srv/views.py:20")
@@ -84,7 +86,7 @@ def test_new_failures_name_their_exception_and_a_slow_host_is_named():
     [state] = states(traffic, 24)
     failing, slower = (finding.text for finding in state.findings)
     assert "POST /refund fails in" in failing
-    assert "was 0 %: KeyError, from views.py:91" in failing
+    assert "was 0 %. The cause is loan (views.py:91): KeyError." in failing
     assert slower.endswith("The host b accounts for it.")
 
 
