@@ -46,6 +46,5 @@ class BlockMerger:
         periods = periods_of(self._limits_of(sources[0].meta.tenant))
         compact = partial(self._compact, rule_for=periods.selector_for, deletions=deletions)
         if not sources[0].meta.is_of_samples:  # metrics have neither roll-ups nor sample labels
-            names = {matcher.name for rule in periods.rules for matcher in rule.matchers}
-            compact = partial(compact, duplicates=duplicates, rule_labels=names)
+            compact = partial(compact, duplicates=duplicates, rules=periods.rules)
         return list(compact(blocks, window_ns, scratch, self._new_ulid))

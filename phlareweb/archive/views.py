@@ -89,7 +89,9 @@ WHERE {chosen}
 LABELLED_SERIES: Final = """
 CREATE VIEW labelled_series AS
 SELECT s.tenant, block, s.series_index, xor(s.fingerprint, coalesce(l.fingerprint, 0)) AS fingerprint, s.profile_type,
-       s.service_name, map_from_entries(list_sort(list_concat(map_entries(s.labels), map_entries(l.labels)))) AS labels,
+       s.service_name, map_from_entries(list_sort(list_concat(
+           list_filter(map_entries(s.labels), lambda pair: pair.key <> '__retention_rule__'), map_entries(l.labels)
+       ))) AS labels,
        s.groups AS rows, s.min_time_ns, s.max_time_ns, s.type, label_set_id,
        unhex(printf('%032x', coalesce(l.fingerprint, 0) % (1::UBIGINT << 48)))::BIT AS id_mask
 FROM (

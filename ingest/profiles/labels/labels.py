@@ -35,6 +35,8 @@ LABEL_ORDER = "__order__"
 LABEL_SESSION_ID = "__session_id__"
 #: Set on gauge profiles: the comma-separated names of the labels that came from samples rather than from the process.
 LABEL_SAMPLE_LABELS = "__sample_labels__"
+#: Marks a series that compaction has split off, see :mod:`ingest.storage.merge.regrouped`. Queries do not show it.
+LABEL_RETENTION_RULE = "__retention_rule__"
 
 DEFAULT_SERVICE_NAME = "unknown_service"
 

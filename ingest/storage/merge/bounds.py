@@ -17,7 +17,7 @@ _TRACE_BYTES: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Size limits for one output block of a compaction. A larger output is split by service, then by time."""
+    """Size limits for one output block of a compaction. A larger output is split by service, time and id."""
 
     output_bytes: int = 512 * MIB  #: approximate size of the output block's files
     rows: int = 384 * 1024  #: after deduplication

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
+from ingest.profiles.retention_rules import RetentionRule
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import COMPACTED, BlockMeta
@@ -37,7 +38,7 @@ def compact(
     new_ulid: Callable[[], str],
     *,
     rule_for: Callable[[Labels], str] = lambda _: "",
-    rule_labels: Collection[str] = (),
+    rules: Sequence[RetentionRule] = (),
     deletions: Sequence[Deletion] = (),
     duplicates: RowKeys = NO_ROWS,
     files: Files = DISK,
@@ -49,8 +50,8 @@ def compact(
     Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and gets its id from
     ``new_ulid``. Series with different retention rules (``rule_for``) go to different blocks. Rows covered by
     ``deletions`` are dropped. A row of a level-1 block is also dropped if its key is in ``duplicates``, which must be
-    sorted. The outputs are read back and verified against the sources. ``rule_labels`` names the labels that the rules
-    select by, which may be sample labels.
+    sorted. The outputs are read back and verified against the sources. ``rules`` has the rules behind ``rule_for``, to
+    apply them to sample labels as well.
 
     Raises BlockDamagedError if a source is damaged, CompactionTooLargeError if a source does not fit in memory,
     CompactionMismatchError if the verification fails, and OSError if the disk fails or is full. After an error, all
@@ -60,7 +61,7 @@ def compact(
         raise ValueError("the source blocks belong to several tenants")
     # Of two copies of a row, the first is retained. It must be the compacted copy, whose groups may have been detached.
     ordered = sorted(blocks, key=lambda block: (not block.is_compacted, block.part_id))
-    sources, series = open_sources(ordered, RuleLookup(rule_for, rule_labels), deletions, bounds, duplicates)
+    sources, series = open_sources(ordered, RuleLookup(rule_for, rules), deletions, bounds, duplicates)
     job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
     starts = [window * window_ns for window in reversed(windows_of(sources, window_ns))]
     shares = series.shares()[::-1]
@@ -101,6 +102,7 @@ class _Job:
 
         If the piece is too large, write nothing and return its two halves. The caller must then write each half.
         """
+        rows = None
         try:
             rows, read = rows_of(self._sources, self._series, piece, self._bounds)
             if len(rows):
@@ -108,7 +110,7 @@ class _Job:
                 content = MergedContent(self._sources, self._series, rows, stacks)
                 self._expected.add(rows["series"], rows["id_hi"], rows["id_lo"], rows["total"])
         except CompactionTooLargeError:
-            halves = piece.halves()
+            halves = piece.halves(rows)
             if halves is None:
                 raise
             return halves

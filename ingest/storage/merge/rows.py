@@ -48,18 +48,30 @@ class Piece:
     end_service: int
     start_ns: int
     end_ns: int
+    #: The range of ``id_hi``, ends included. Agents that align their uploads send many profiles with one timestamp.
+    ids: tuple[int, int] = (0, 2**64 - 1)
 
-    def halves(self) -> tuple[Piece, Piece] | None:
-        """Split the piece in two by service, or by time if it has only one service. Return None if it
-        cannot be split.
+    def halves(self, rows: Rows | None) -> tuple[Piece, Piece] | None:
+        """Split the piece in two by service, or else by time, or else by profile id. Return None for a single profile.
+
+        ``rows`` has the rows of the piece, unless they are too many to read. With them, neither half is empty.
         """
         if self.end_service - self.first_service > 1:
             service = (self.first_service + self.end_service) // 2
             return replace(self, end_service=service), replace(self, first_service=service)
-        if self.end_ns - self.start_ns > 1:
-            middle_ns = (self.start_ns + self.end_ns) // 2
+        first_ns, last_ns = (self.start_ns, self.end_ns - 1) if rows is None else _extremes(rows["time_ns"])
+        if first_ns < last_ns:
+            middle_ns = (first_ns + last_ns + 1) // 2
             return replace(self, end_ns=middle_ns), replace(self, start_ns=middle_ns)
+        first_id, last_id = self.ids if rows is None else _extremes(rows["id_hi"])
+        if first_id < last_id:
+            middle = (first_id + last_id) // 2
+            return replace(self, ids=(self.ids[0], middle)), replace(self, ids=(middle + 1, self.ids[1]))
         return None
+
+
+def _extremes(column: Any) -> tuple[int, int]:
+    return int(column.min()), int(column.max())
 
 
 def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
@@ -103,7 +115,7 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
         _check_rows(len(rows), largest, bounds)
         size = _output_bytes(rows, sources)
         if size > bounds.output_bytes:
-            raise CompactionTooLargeError(largest.block.part_id, f"one service has {size} bytes at a single timestamp")
+            raise CompactionTooLargeError(largest.block.part_id, f"one profile has {size} bytes")
     return rows, read
 
 
@@ -118,6 +130,7 @@ def _rows_of_source(source: Source, number: int, series: AllSeries, piece: Piece
             continue
         columns = source.groups.rows(group)
         mask = wanted[columns.series] & (columns.time_ns >= piece.start_ns) & (columns.time_ns < piece.end_ns)
+        mask &= (columns.id_hi >= piece.ids[0]) & (columns.id_hi <= piece.ids[1])
         place = np.flatnonzero(mask & ~source.deletions.row_mask(columns.series, columns.time_ns))
         rows: Rows = np.empty(len(place), ROW)
         rows["series"], rows["source"] = source.series[columns.series[place]], number
@@ -155,9 +168,7 @@ def _distinct(held: list[Rows]) -> Rows:
 
 def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
     if count > bounds.rows:
-        raise CompactionTooLargeError(
-            source.block.part_id, f"one service has more than {bounds.rows} rows at a single timestamp"
-        )
+        raise CompactionTooLargeError(source.block.part_id, f"one profile has more than {bounds.rows} rows")
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:

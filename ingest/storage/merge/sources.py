@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
@@ -21,8 +21,6 @@ from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.regrouped import RegroupedRows, RuleLookup
 from ingest.storage.parts.deletions import Deletion, PartDeletions
 from ingest.storage.parts.grouping import first_occurrences
-from ingest.storage.parts.labelled_series import has_sample_labels
-from ingest.storage.parts.series_table import Series
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,17 +68,17 @@ def open_sources(
     for block in blocks:
         groups: RowGroups | RegroupedRows = block.row_groups()
         deleted, dropped = PartDeletions(deletions, block), NO_ROWS if block.is_compacted else duplicates
-        series = known.add(block, block.series, block.series.fingerprints())
-        has_rules = has_sample_labels(block, np.arange(len(series)), rules.names)
+        series = known.add(block, block.series.labels, block.series.fingerprints())
+        has_rules = rules.divides(block)
         if has_rules or len(deleted.undecided):
             replicas = _replicas(block, blocks, dropped) if has_rules and not block.is_compacted else dropped
             groups = RegroupedRows(block, deleted, rules, replicas)
             detached = groups.detached_series()
-            fingerprints = np.array([fingerprint(detached.labels(one)) for one in range(len(detached))], np.uint64)
-            series = np.concatenate((series, known.add(block, detached, fingerprints)))
+            fingerprints = np.array(list(map(fingerprint, detached)), np.uint64)
+            series = np.concatenate((series, known.add(block, detached.__getitem__, fingerprints)))
         block.forget()
         sources.append(Source(block, groups, deleted, series, dropped))
-    keys = [(rules.rule_for(labels), *service_first(labels)) for labels in known.labels]
+    keys = [(rules.of_series(labels), *service_first(labels)) for labels in known.labels]
     order = sorted(range(len(keys)), key=keys.__getitem__)
     names = [keys[at][:2] for at in order]
     every = AllSeries(
@@ -112,15 +110,15 @@ class _DistinctSeries:
         self.labels: list[Labels] = []
         self.fingerprints: U64 = np.zeros(0, np.uint64)
 
-    def add(self, block: Block, table: Series, fingerprints: U64) -> I64:
-        """Return the number of each series in ``table``. Raises CompactionTooLargeError and BlockDamagedError."""
+    def add(self, block: Block, labels_of: Callable[[int], Labels], fingerprints: U64) -> I64:
+        """Return the number of each series. Raises CompactionTooLargeError and BlockDamagedError."""
         new = np.flatnonzero(~np.isin(fingerprints, self.fingerprints))
         if len(self.labels) + len(new) > self._most:
             raise CompactionTooLargeError(
                 block.part_id, f"the source blocks together have more than {self._most} series"
             )
         for series in new.tolist():
-            labels = table.labels(series)
+            labels = labels_of(series)
             if fingerprint(labels) != fingerprints[series]:
                 raise BlockDamagedError(block.part_id, schema.SERIES, f"series {series} has a wrong fingerprint")
             self.labels.append(tuple(map(self._pairs.setdefault, labels, labels)))

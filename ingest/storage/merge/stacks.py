@@ -181,6 +181,4 @@ def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
 
 def _check(source: Source, size: int, most: int, what: str) -> None:
     if size > most:
-        raise CompactionTooLargeError(
-            source.block.part_id, f"one service has more than {most} {what} at a single timestamp"
-        )
+        raise CompactionTooLargeError(source.block.part_id, f"one profile has more than {most} {what}")

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, with_sample_labels
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_RETENTION_RULE, with_sample_labels
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.labels.sample_labels import can_label_samples
 from ingest.profiles.labels.selector import Matcher
@@ -52,7 +52,8 @@ class LabelledSeries(ColumnarSeries):
     def labels(self, series: int) -> Labels:
         """Return the labels of the sender and of the samples together."""
         sender, label_set = int(self.sender[series]), int(self.label_set[series])
-        return with_sample_labels(self._senders.labels(sender), self._label_sets.labels(label_set))
+        labels = with_sample_labels(self._senders.labels(sender), self._label_sets.labels(label_set))
+        return tuple(pair for pair in labels if pair[0] != LABEL_RETENTION_RULE)
 
     def fingerprints(self) -> U64:
         """Return the fingerprint of each sender, by which the querier knows its rows."""
@@ -62,7 +63,9 @@ class LabelledSeries(ColumnarSeries):
         """Return the sorted label names of the given series, or of all series if the argument is None."""
         at = slice(None) if series is None else series
         senders, label_sets = distinct(self.sender[at])[0], distinct(self.label_set[at])[0]
-        return sorted({*self._senders.label_names(senders), *self._label_sets.label_names(label_sets)})
+        return sorted(
+            {*self._senders.label_names(senders), *self._label_sets.label_names(label_sets)} - {LABEL_RETENTION_RULE}
+        )
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""

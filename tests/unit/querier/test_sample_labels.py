@@ -90,9 +90,9 @@ def block_of(head, folder):
     return Block.open(folder / TENANT / head.part_id)
 
 
-def compacted(blocks, folder, window_ns=NS_PER_HOUR, with_rules=False, **options):
-    if with_rules:
-        options |= {"rule_for": RULES.selector_for, "rule_labels": {"route", "thread", "pod"}}
+def compacted(blocks, folder, window_ns=NS_PER_HOUR, periods=None, **options):
+    if periods:
+        options |= {"rule_for": periods.selector_for, "rules": periods.rules}
     metas = compact(blocks, window_ns, folder / TENANT, new_ulid, **options)
     found = [Block.open(folder / TENANT / meta.ulid) for meta in metas]
     for block in found:
@@ -204,14 +204,28 @@ def test_compaction_removes_deleted_groups_and_their_labels(blocks, tmp_path):
 
 @pytest.mark.slow
 def test_retention_rules_divide_rows_and_late_replicas_still_count_once(blocks, tmp_path):
-    hours = compacted(blocks, tmp_path, with_rules=True)
+    hours = compacted(blocks, tmp_path, periods=RULES)
     for block in hours:
         listed = Stored([], [block]).querier().series(selection(kind=None), ()).value
         assert {RULES.selector_for(labels) for labels in listed} == {block.meta.retention_rule}
     assert results(Stored([head_of(uploads()[::2], UPGRADE_NS)], hours)) == expected(False)
-    for with_rules in (True, False):
-        days = compacted([*hours, blocks[1]], tmp_path, NS_PER_DAY, with_rules)
+    for periods in (RULES, None):
+        days = compacted([*hours, blocks[1]], tmp_path, NS_PER_DAY, periods)
         assert results(Stored([head_of(uploads(), UPGRADE_NS)], days)) == expected(False)
+
+
+def test_changed_retention_rules_neither_lose_nor_repeat_groups(blocks, tmp_path):
+    """The second rules send more groups of a row to a rule that already has some of them; the first ones come back."""
+    rules = ['{thread="x"} 1d', '{route="/a"} 2d', '{thread!="y"} 3d']
+    in_bucket, everything = blocks[1:], None
+    for chosen in ((0, 1), (1,), (0, 1), (2, 1), (1, 2), ()):
+        periods = periods_of(Limits(compactor_retention_rules="\n".join(rules[at] for at in chosen)))
+        everything = everything or results(Stored([], in_bucket), ["{}"])
+        in_bucket = compacted(in_bucket, tmp_path, NS_PER_DAY, periods)
+        for block in in_bucket:
+            listed = Stored([], [block]).querier().series(selection(kind=None), ()).value
+            assert {periods.selector_for(labels) for labels in listed} <= {block.meta.retention_rule}
+        assert results(Stored([], in_bucket), ["{}"]) == everything
 
 
 def test_an_output_with_too_many_label_sets_is_split(blocks, tmp_path):
@@ -247,7 +261,7 @@ def test_roll_ups_count_groups_and_retain_sample_labels(name, tmp_path):
 
 
 def test_sql_views_show_each_group_as_a_profile(blocks, tmp_path):
-    compacted(blocks, tmp_path, with_rules=True)
+    compacted(blocks, tmp_path, periods=RULES)
     block_of(head_of(uploads(), NEVER_NS), old := tmp_path / "a" / "b")
     block_of(head_of(uploads(), 0), new := tmp_path / "a" / "c")
     for folder, query in (

@@ -60,14 +60,17 @@ def test_a_block_that_does_not_fit_is_rejected_before_any_of_its_data_is_read(
     assert not (tmp_path / "out").exists()
 
 
-def test_oversized_data_of_one_service_at_one_timestamp_is_rejected(
+def test_data_at_one_timestamp_is_split_unless_a_single_profile_is_too_large(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
-    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at a single timestamp") as raised:
-        compact([block], NS_PER_HOUR, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
+    metas = compact([block], NS_PER_HOUR, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
+    assert len(metas) > 1
+    assert sum(meta.stats.rows for meta in metas) == 18
+    with pytest.raises(CompactionTooLargeError, match="one profile has more than 0 nodes") as raised:
+        compact([block], NS_PER_HOUR, tmp_path / "out", ulids(), bounds=replace(BOUNDS, nodes=0))
     assert raised.value.block == LARGE
 
 
