@@ -17,6 +17,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component
+from ingest.storage.rollups.schema import CALLS_1H
 from ingest.storage.rollups.write_options import has_gauges
 from ingest.storage.rollups.writer import write_rollup
 
@@ -24,6 +25,11 @@ from ingest.storage.rollups.writer import write_rollup
 def rollups_folder(tenant: str) -> str:
     """Return the bucket folder of a tenant's roll-ups. Each roll-up is in a subfolder named after its block."""
     return f"{escape_component(tenant)}/rollups"
+
+
+def calls_key(tenant: str, ulid: str) -> str:
+    """Return the key of the roll-up file with route names. Retention deletes it with the block."""
+    return block_key(rollups_folder(tenant), ulid, CALLS_1H)
 
 
 class RollupRegistry(Protocol):

@@ -154,6 +154,19 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         )
     if storage.damaged:
         yield damaged_blocks_cause(storage.damaged)
+    if storage.quarantined:
+        yield HealthCause(
+            "quarantined-blocks",
+            f"Compaction has quarantined {counted(len(storage.quarantined), 'block')}, to which retention rules and "
+            f"deletions are not applied: {_named(storage.quarantined)}.",
+            'Run "phlareweb compaction status" for the reason, and "phlareweb compaction retry" after the repair.',
+        )
+    if storage.overdue:
+        yield HealthCause(
+            "retention",
+            f"Data that should have expired may still be stored. {' '.join(storage.overdue)}",
+            'See "phlareweb compaction status", PHLARE_COMPACTION_ENABLED and docs/how-to/retention.md.',
+        )
     if failing := tuple(sorted(name for name, report in facts.reports.items() if report.upload_problem)):
         yield HealthCause(
             "uploads",

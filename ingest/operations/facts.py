@@ -86,6 +86,8 @@ class StorageFacts:
     incident: Incident | None = None
     is_recovering: bool = False  #: the catalogue is older than the bucket
     damaged: tuple[DamagedBlock, ...] = ()
+    quarantined: tuple[str, ...] = ()  #: ULIDs of the other blocks that compaction has failed on
+    overdue: tuple[str, ...] = ()  #: the reasons why data that should have expired is still stored
 
     @property
     def fails_queries(self) -> bool:

@@ -49,6 +49,11 @@ class Periods:
         every = [self.otherwise_ns, *(rule.period_ns for rule in self.rules)]
         return 0 if 0 in every else max(every)
 
+    @property
+    def shortest_ns(self) -> int:
+        """The shortest retention period that can apply to any of the tenant's profiles."""
+        return min(filter(None, [self.otherwise_ns, *(rule.period_ns for rule in self.rules)]), default=0)
+
     def of(self, level: int, selector: str) -> int:
         """Return the retention period of a block, given its compaction level and the selector of its retention rule.
 

@@ -123,12 +123,15 @@ class Retention:
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
         uptime_ns: Callable[[], int] | None = None,
+        derived_key: Callable[[str, str], str] | None = None,
     ) -> None:
         """Create the service. ``held_ns`` is the maximum time for which an ingester may retain a profile.
 
         For the delays, see :class:`StateDelays`. ``folder_of`` returns the bucket folder that contains a tenant's
         blocks. ``uptime_ns`` is a clock that cannot be set; without it, steps of ``wall_ns`` go unnoticed.
+        ``derived_key`` takes a tenant and the ULID of a compacted block, and returns an object to delete with it.
         """
+        self._derived_key = derived_key
         self._folder_of_tenant = folder_of
         self._records = records
         self._bucket = bucket
@@ -272,6 +275,8 @@ class Retention:
         keys = sorted(self._bucket.list(folder), key=lambda key: key != folder + META_FILE)
         for key in keys:
             self._bucket.delete(key)
+        if self._derived_key is not None and block.level > 1:
+            self._bucket.delete(self._derived_key(block.tenant, block.ulid))
         return bool(keys)
 
     def _forget(self, block: CatalogueBlock) -> None:

@@ -27,6 +27,15 @@ from ingest.verification.check_block import check_block
 _RECHECK_BYTES_PER_SECOND: Final = 1 << 20
 
 
+def quarantined_blocks() -> set[str]:
+    """Return the visible blocks that compaction has given up on. Raises django.db.DatabaseError."""
+    return {row.ulid for sources in _quarantined_jobs().values() for row in readable_rows(sources)}
+
+
+def _quarantined_jobs() -> dict[int, list[str]]:
+    return dict(CompactionJob.objects.filter(state=JobState.ASIDE).values_list("id", "sources"))
+
+
 class DamageMonitor:
     """Detects damaged and repaired blocks. All methods raise BucketError, redis.RedisError and
     django.db.DatabaseError.
@@ -60,8 +69,10 @@ class DamageMonitor:
             else:
                 if is_unlisted:
                     add_unlisted(self._bucket, OrmCatalogue())
+                repaired = [job for job, sources in _quarantined_jobs().items() if sources == [block.ulid]]
+                CompactionJob.objects.filter(id__in=repaired, state=JobState.ASIDE).delete()  # to be planned again
                 clear_unreadable(self._client, block.ulid)
-        jobs = dict(CompactionJob.objects.filter(state=JobState.ASIDE).values_list("id", "sources"))
+        jobs = _quarantined_jobs()
         suspects = [sources[0] for job, sources in jobs.items() if len(sources) == 1 and job not in self._checked_jobs]
         for row in readable_rows(suspects):
             if reason := self._verify(f"{row.prefix}/{row.ulid}")[0]:

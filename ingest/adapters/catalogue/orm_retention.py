@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from django.conf import settings
 from django.db import transaction
-from django.db.models import Q, QuerySet
+from django.db.models import Count, Q, QuerySet
+from ulid import ULID
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_in_force, too_old
@@ -16,7 +17,7 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant, limit_value
 from ingest.operations.types import Actor
 from ingest.profiles.limits import Limits
-from ingest.profiles.retention_rules import Periods
+from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.retention.plan import BlockState, CatalogueBlock
 from ingest.retention.service import RetentionDatabaseError
@@ -77,7 +78,7 @@ class OrmRetention:
 
         `most` is the maximum number of blocks for each kind of state change.
         """
-        kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
+        kinds = _kinds(self._expirable().filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
             return [_held(row) for kind in kinds for row in kind[:most]]
 
@@ -104,6 +105,31 @@ class OrmRetention:
         with database(RetentionDatabaseError), transaction.atomic():
             record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
 
+    def awaiting_rules(self, now_ns: int, ended_before_ns: int, created_before_ns: int) -> list[str]:
+        """Describe each tenant's uncompacted blocks that are older than a rule allows. Only compaction applies rules.
+
+        Blocks count only if their newest profile and their head are older than the two given times.
+        """
+        first_recent = str(ULID.from_int(created_before_ns // NS_PER_MS << 80))  # a ULID begins with its timestamp
+        problems = []
+        with database(RetentionDatabaseError):
+            for limits, rows in self._by_setting():
+                periods = periods_of(limits)
+                if periods.shortest_ns == periods.longest_ns:
+                    continue
+                late = rows.filter(state=BlockState.KEPT, level=1, ulid__lt=first_recent)
+                late = late.filter(max_time_ns__lt=min(ended_before_ns, now_ns - periods.shortest_ns))
+                for tenant, blocks in late.order_by("tenant").values_list("tenant").annotate(Count("pk")):
+                    problems.append(
+                        f"{tenant}: Retention rules are not applied to {counted(blocks, 'old block')}, which "
+                        "compaction has not processed."
+                    )
+        return problems
+
+    def _expirable(self) -> QuerySet:
+        """Return the rows that retention may change."""
+        return self._records.objects.all()
+
     def _for_these(self, limits: Limits) -> Limits:
         """Return the limits that apply to this kind of record. Subclasses override this method to adjust a tenant's
         limits.
@@ -114,14 +140,14 @@ class OrmRetention:
         """Group the catalogue rows by their tenants' retention settings. Yield ``(limits, rows)`` for each group."""
         defaults = dict.fromkeys(_COLUMNS.values())
         others = Tenant.objects.exclude(**defaults)
-        yield self._for_these(settings.LIMITS), self._records.objects.exclude(tenant__in=others.values("name"))
+        yield self._for_these(settings.LIMITS), self._expirable().exclude(tenant__in=others.values("name"))
         for setting in others.order_by().values(*_COLUMNS.values()).distinct():
             values = {name: limit_value(setting[column]) for name, column in _COLUMNS.items()}
             own = {name: value for name, value in values.items() if value is not None}
             whose = Tenant.objects.filter(**setting)
             yield (
                 self._for_these(replace(settings.LIMITS, **own)),
-                self._records.objects.filter(tenant__in=whose.values("name")),
+                self._expirable().filter(tenant__in=whose.values("name")),
             )
 
     def _as_read(self, block: CatalogueBlock) -> QuerySet:

@@ -174,11 +174,17 @@ class OrmRollupRetention(OrmRetention):
     _records = RollupRecord
     _noun = "roll-up"
 
+    def _expirable(self) -> QuerySet:
+        """Omit the visible roll-ups of blocks that still exist, or that a longer period could restore."""
+        block = BlockRecord.objects.filter(ulid=OuterRef("ulid"), state__in=[BlockState.KEPT, BlockState.MARKED])
+        return RollupRecord.objects.exclude(Exists(block), state=BlockState.KEPT)
+
     def _for_these(self, limits: Limits) -> Limits:
-        """Return the limits with the retention period for roll-ups, which is never shorter than the period
-        for blocks.
+        """Return the limits with the retention period for roll-ups.
+
+        Blocks with a longer period than the tenant's shortest protect their roll-ups, see :meth:`_expirable`.
         """
         own_ns = round(settings.INGEST.rollup_retention_seconds * 1e9)
-        blocks_ns = periods_of(limits).longest_ns
+        blocks_ns = periods_of(limits).shortest_ns
         period_ns = max(own_ns, blocks_ns) if blocks_ns else 0
         return replace(limits, compactor_blocks_retention_period_ns=period_ns, compactor_retention_rules="")

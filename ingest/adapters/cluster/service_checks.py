@@ -12,8 +12,10 @@ from typing import Any, Final
 import redis
 from django.db import connection
 
+from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.overdue_data import read_overdue
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
 from ingest.adapters.db.database import release_connection, renew
@@ -62,12 +64,13 @@ def read_storage_facts(client: redis.Redis) -> StorageFacts:
         renew()
         pairing = read_pairing(blocks_bucket())
         try:
-            damaged = tuple(unreadable(client))
+            damaged, overdue = tuple(unreadable(client)), read_overdue(client)
         except redis.RedisError:
-            damaged = ()
+            damaged, overdue = (), ()
+        quarantined = quarantined_blocks().difference(block.ulid for block in damaged)
     finally:
         release_connection()
-    return StorageFacts(pairing.incident, pairing.is_behind, damaged)
+    return StorageFacts(pairing.incident, pairing.is_behind, damaged, tuple(sorted(quarantined)), overdue)
 
 
 def check_damaged_blocks(client: redis.Redis) -> str:

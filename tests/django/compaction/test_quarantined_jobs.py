@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import json
+from pathlib import Path
+
 import pytest
 
+from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.cluster.service_checks import check_compaction
-from ingest.models import CompactionJob
+from ingest.models import BlockRecord, CompactionJob
+from tests.support.storage.merging import block_of
+from tests.support.storage.pushes import Group, samples
 
 
 @pytest.mark.django_db
@@ -19,3 +26,15 @@ def test_the_compaction_check_reports_a_quarantined_job_with_its_reason() -> Non
     )
     message = f"job {aside.id} set aside: 2 blocks of 9 B of ours, hour 2024-10-04 00:00:00, failed 3 times: no room"
     assert check_compaction() == f"1 job pending; {message}"
+
+
+def test_quarantined_blocks_are_reported_while_queries_read_them(db: None, tmp_path: Path) -> None:
+    block = block_of([Group(samples(main=(1, 10)), 1, 1)], tmp_path, "01J" + "0" * 23)
+    OrmCatalogue().add(json.loads(block.meta.to_json()), "team-a")
+    row = {"tenant": "team-a", "level": 2, "window_start_ns": 0, "size_bytes": 9, "turn_ms": 1}
+    CompactionJob.objects.create(**row, sources=[block.part_id])
+    assert quarantined_blocks() == set()
+    CompactionJob.objects.update(state="set aside")
+    assert quarantined_blocks() == {block.part_id}
+    BlockRecord.objects.update(state="marked")
+    assert quarantined_blocks() == set()

@@ -16,6 +16,7 @@ from ingest.compaction.merger import BlockMerger
 from ingest.management.commands import retention as command
 from ingest.models import BlockRecord
 from ingest.storage.block.meta import FORMATS
+from ingest.time_units import NS_PER_DAY
 from tests.django.compaction.conftest import START_NS, Scene
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples
@@ -72,6 +73,22 @@ def test_a_changed_rule_period_applies_to_existing_blocks(scene: Scene) -> None:
     scene.retain()
     scene.retain()
     assert retained() == {STAGING: 2}
+
+
+def test_blocks_are_reported_while_only_compaction_keeps_them_from_expiring(scene: Scene) -> None:
+    def reported(age_days: int, created_before_ns: int = 2**62) -> list[str]:
+        now_ns = START_NS + age_days * NS_PER_DAY
+        return OrmRetention().awaiting_rules(now_ns, now_ns, created_before_ns)
+
+    tenant("retention-period", "30d")
+    assert reported(40) == [], "the period needs no compaction"
+    tenant("retention-rules", f"{STAGING} 3d")
+    assert reported(2) == reported(4, created_before_ns=10**18) == []
+    assert reported(4) == [
+        "team-a: Retention rules are not applied to 2 old blocks, which compaction has not processed."
+    ]
+    scene.compact()
+    assert reported(4) == []
 
 
 def test_the_preview_shows_how_much_data_a_rule_covers(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -108,10 +108,9 @@ class Scene:
         self.now_ns += round(days * NS_PER_DAY)
         for _ in range(4):
             self.now_ns += DELAY_NS
-            for records, folder_of in ((OrmRetention, escape_component), (OrmRollupRetention, rollups_folder)):
-                Retention(
-                    _at(records, self), self.bucket, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS, folder_of
-                ).round(10**12)
+            shared = self.bucket, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS
+            Retention(_at(OrmRetention, self), *shared, derived_key=making.calls_key).round(10**12)
+            Retention(_at(OrmRollupRetention, self), *shared, rollups_folder).round(10**12)
 
     def retain_blocks(self, days: int) -> None:
         """Set the tenant's block retention period."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
-from ingest.models import BlockRecord, RollupRecord
+from ingest.models import BlockRecord, RollupRecord, Tenant
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.querier.history import HistoryPoint, Span
@@ -13,7 +13,7 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.parts.cancellation import reading_while
-from ingest.storage.rollups.schema import FUNCTIONS_1H
+from ingest.storage.rollups.schema import CALLS_1H, FUNCTIONS_1H
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -141,10 +141,22 @@ def test_the_history_outlives_the_profiles_and_has_its_own_retention(scene: Scen
     scene.retain(days=40)
     assert not BlockRecord.objects.exists()
     assert scene.totals() == {0: 20}
-    assert len(scene.objects("")) == 4
+    assert len(scene.objects("")) == 3
+    assert not any(key.endswith(CALLS_1H) for key in scene.objects("")), "route names expire with the profiles"
     scene.retain(days=340)
     assert scene.totals() == {}
     assert (scene.objects(""), RollupRecord.objects.count()) == ([], 0)
+
+
+def test_the_history_of_a_retention_rule_expires_although_other_profiles_stay_for_ever(scene: Scene) -> None:
+    Tenant.objects.create(name=TENANT, compactor_retention_rules='{version="1.6"} 3d')
+    scene.upload([profile(0), profile(60, version="1.6")])
+    scene.compact()
+    scene.retain(days=40)
+    assert scene.totals() == {0: 10, 1: 10}
+    scene.retain(days=340)
+    assert scene.totals() == {0: 10}
+    assert RollupRecord.objects.count() == 1
 
 
 def test_a_tenant_that_keeps_its_blocks_for_ever_keeps_the_history(scene: Scene) -> None:

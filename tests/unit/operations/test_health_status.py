@@ -9,7 +9,15 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ingest.operations.facts import HealthFacts, IngesterReport, RedisFault, RedisFaultKind, Service, Shards
+from ingest.operations.facts import (
+    HealthFacts,
+    IngesterReport,
+    RedisFault,
+    RedisFaultKind,
+    Service,
+    Shards,
+    StorageFacts,
+)
 from ingest.operations.health_status import HealthState, judge, judge_without
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
@@ -253,3 +261,17 @@ def test_large_ring_is_summarised_briefly() -> None:
     )
     assert "i00, i01, i02, i03, i04 and 25 more store no pushes." in full.lines[1]
     assert full.lines[1].count("400 MiB free") == 5
+
+
+@pytest.mark.parametrize(
+    ("storage", "kind", "named"),
+    [
+        (StorageFacts(quarantined=("01JBLOCK",)), "quarantined-blocks", "01JBLOCK"),
+        (StorageFacts(overdue=("team-a: The period is too short.",)), "retention", "team-a: The period"),
+    ],
+)
+def test_data_that_does_not_expire_degrades_health(storage: StorageFacts, kind: str, named: str) -> None:
+    status = judge(facts(storage=storage, is_young=True))
+    [cause] = status.causes
+    assert (status.state, status.pushes, status.queries, cause.kind) == (HealthState.DEGRADED, ALL, ALL, kind)
+    assert named in cause.text
