@@ -168,6 +168,7 @@ urlpatterns = [
     path("api/v1/receivers/<str:name>", ReceiverView.as_view(), name="receiver"),
     path("api/v1/receivers/<str:name>/test", ReceiverTestView.as_view(), name="receiver-test"),
     path("api/v1/limits", limits.LimitsView.as_view(), name="limits"),
+    path("api/v1/limits/labels", limits.LabelCardinalitiesView.as_view(), name="label-cardinalities"),
     path("api/v1/tenant_limits", limits.TenantLimitsView.as_view(), name="tenant-limits"),
     *_RING,
     *_ACCESS,

@@ -124,6 +124,8 @@ def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
             return
     response = server.request("GET", "/api/v1/inbox/findings")
     yield from judge_data(response.document().get("findings", []) if response.status == 200 else [])
+    response = server.request("GET", "/api/v1/limits/labels", [("partial", "true")])
+    yield from judge_labels(response.document() if response.status == 200 else {})
     yield from unseen_forks()
 
 
@@ -342,6 +344,16 @@ def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
         services = ", ".join(names[:_SHOWN_SERVICES]) + (f" and {rest} more" if rest > 0 else "")
         verdict = CheckStatus.WARNING if one["topic"] == "fault" else CheckStatus.NOTE
         yield CheckResult("agents", verdict, f"{one['title']}: {services}", one["advice"])
+
+
+def judge_labels(document: Mapping[str, Any]) -> Iterator[CheckResult]:
+    """Yield a warning for each of the sample labels with the most values."""
+    for row in document.get("labels", [])[:_SHOWN_SERVICES]:
+        senders = f" ({', '.join(row['senders'])})" if row["senders"] else ""
+        message = (
+            f"{row['service_name']}{senders} sends at least {row['min_values']} values of the label {row['label']}"
+        )
+        yield CheckResult("labels", CheckStatus.WARNING, message, document["advice"])
 
 
 def unseen_forks() -> Iterator[CheckResult]:

@@ -115,6 +115,12 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
     return sorted(senders.values(), key=lambda sender: -sender.last_ms)
 
 
+def clients_of(rows: Iterable[Row], service_name: str) -> list[str]:
+    """Return the name and version of each client that has pushed profiles of a service, sorted."""
+    documents = (row.document for row in rows if row.document["service_name"] == service_name)
+    return sorted({f"{document['client']} {document['version']}".strip() for document in documents} - {""})
+
+
 def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) -> list[Note]:
     """Return the notes for a sender. ``is_latest`` is true if the service's most recent profile came from
     this sender.

@@ -136,6 +136,12 @@ class Limits:
     count and its deadline, and tenants are scheduled fairly.
     """
 
+    max_query_series: int = 200_000
+    """Maximum number of series in a listing or a timeline of profiles; 0 disables the limit.
+
+    Every set of sample labels counts, unless the query adds them up. The default keeps each process below 1 GiB.
+    """
+
     max_flamegraph_nodes_default: int = 8_192
     """Number of flame graph nodes to return if the request does not specify a number."""
 

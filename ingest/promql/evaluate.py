@@ -24,7 +24,7 @@ from ingest.promql import (
 )
 from ingest.promql.aggregate import FOLDED, aggregate, folded, grouping, number_text
 from ingest.promql.notes import Notes
-from ingest.promql.pages import pages_of
+from ingest.promql.pages import pages_of, summed
 from ingest.promql.range_functions import Windows, windows_of
 from ingest.promql.series import (
     I64,
@@ -253,7 +253,11 @@ class Evaluator:
             self._check_ratio(parameter)
         by = node.modifier
         names = [] if by is None else list(by.labels)
-        group_of = grouping(names, are_dropped=by is not None and by.type == ast.AggModifierType.Without)
+        are_dropped = by is not None and by.type == ast.AggModifierType.Without
+        group_of = grouping(names, are_dropped=are_dropped)
+        if str(node.op) == "sum" and isinstance(selector := bare(node.expr), ast.VectorSelector):
+            source = summed(self._source, conditions(selector), lambda name: (name in names) != are_dropped)
+            return folded("sum", self._latest(selector, steps, source=source), group_of, self.notes, self._stacked)
         if str(node.op) in FOLDED:
             return folded(str(node.op), self._parts(node.expr, steps), group_of, self.notes, self._stacked)
         return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
@@ -282,14 +286,16 @@ class Evaluator:
 
     # -------------------------------------------------------------------------------------------------- selectors
 
-    def _latest(self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False) -> Iterator[Vector]:
+    def _latest(
+        self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False, source: SeriesSource | None = None
+    ) -> Iterator[Vector]:
         """Evaluate an instant selector page by page. At each step, a series has the value of its latest sample.
 
-        If ``are_times`` is true, the values are the samples' timestamps in seconds.
+        If ``are_times`` is true, the values are the samples' timestamps in seconds. ``source`` replaces the query's.
         """
         ends = self._moved(node, steps)
         lookback_ms = self._settings.lookback_ms
-        for series in self._pages(node, ends, lookback_ms):
+        for series in self._pages(source or self._source, node, ends, lookback_ms):
             windows = windows_of(series, ends, lookback_ms, steps)
             values, present = np.zeros(windows.low.shape), windows.filled
             last = windows.high[present] - 1
@@ -312,7 +318,7 @@ class Evaluator:
             raise QueryError(f"expected a range such as x[5m], got {node}")
         selector, length_ms = node.vector_selector, milliseconds(node.range)
         ends = self._moved(selector, steps)
-        for series in self._pages(selector, ends, length_ms, at_once=at_once):
+        for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
             yield windows_of(series.without_stale(), ends, length_ms, steps)
 
     def _of_floats(self, node: Any, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
@@ -320,11 +326,13 @@ class Evaluator:
         floats = (histogram_ranges.floats_of(one, self.notes) for one in self._windows(node, steps))
         return self._stacked(map(function, floats)).unnamed()
 
-    def _pages(self, node: ast.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False) -> Iterator[Series]:
+    def _pages(
+        self, source: SeriesSource, node: ast.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False
+    ) -> Iterator[Series]:
         """Yield a selector's series, with the samples that its windows need, in one or more pages."""
         selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
         step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
-        pages = [self._source.select(*selection)] if at_once else pages_of(self._source, *selection, step_ms, length_ms)
+        pages = [source.select(*selection)] if at_once else pages_of(source, *selection, step_ms, length_ms)
         for number, series in enumerate(pages):
             if number:
                 self._check_time()

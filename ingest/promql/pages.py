@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from ingest.profiles.labels.selector import Matcher
 from ingest.promql.series import Series, SeriesSource
@@ -15,6 +15,10 @@ class PagedSource(ABC):
     """An optional extension of :class:`~ingest.promql.series.SeriesSource` for paged reads."""
 
     @abstractmethod
+    def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
+        """See :meth:`ingest.promql.series.SeriesSource.select`."""
+
+    @abstractmethod
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
@@ -24,6 +28,13 @@ class PagedSource(ABC):
         window ends at ``end_ms``, and the earlier windows end one step apart.
         """
 
+    def summed(self, matchers: Sequence[Matcher], is_retained: Callable[[str], bool]) -> SeriesSource:
+        """Return the source for the operand of ``sum``, a selector with these matchers.
+
+        That source may add up series that agree in the labels that ``is_retained`` accepts, and omit the other labels.
+        """
+        return self
+
 
 def pages_of(
     source: SeriesSource, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
@@ -32,3 +43,10 @@ def pages_of(
     if isinstance(source, PagedSource):
         return source.pages(alternatives, start_ms, end_ms, step_ms, length_ms)
     return iter([source.select(alternatives, start_ms, end_ms)])
+
+
+def summed(source: SeriesSource, alternatives: Alternatives, is_retained: Callable[[str], bool]) -> SeriesSource:
+    """See :meth:`PagedSource.summed`. Alternatives may overlap, so their series must stay apart to be deduplicated."""
+    if isinstance(source, PagedSource) and len(alternatives) == 1:
+        return source.summed(alternatives[0], is_retained)
+    return source

@@ -46,6 +46,7 @@ from ingest.query_executor.messages import (
     u64_column,
 )
 from ingest.query_executor.samples import OF_SAMPLES
+from ingest.query_executor.series_limit import TooManySeriesError
 from ingest.query_executor.slices import joined
 from ingest.storage.block.meta import COMPACTED
 
@@ -364,6 +365,8 @@ class QueryFanout:
         for source, reply in responses.items():
             if isinstance(reply, str):
                 reading.lose(source, reply)
+            elif reply.excess is not None:
+                raise TooManySeriesError(reply.excess)
             else:
                 replies[source] = reply
                 reading.note_damage(source, reply.damaged)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
+from operator import attrgetter
 
 import numpy as np
 
@@ -43,11 +44,9 @@ def merge_points(
     A ``limit`` of 0 or None returns all groups. Python integers are used, because totals across many sources may exceed
     2**63.
     """
-    groups = _merged(points)
-    ranked = sorted(groups.items(), key=lambda item: (-sum(total for total, _ in item[1][0].values()), item[0]))
     return tuple(
         _time_series(labels, cells, best if with_exemplars else None, start_ms, step_ms, average)
-        for labels, (cells, best) in ranked[: limit or None]
+        for labels, cells, best in _largest(points, attrgetter("total"), limit)
     )
 
 
@@ -68,7 +67,7 @@ def merge_gauges(
     The ``limit`` largest groups are returned, largest first. A ``limit`` of 0 or None returns all groups.
     """
     groups = _by_group(integrals)
-    best = {labels: best for labels, (_, best) in _merged(points).items()}
+    best = {labels: _merged(replies)[1] for labels, replies in _points_by_group(points).items() if with_exemplars}
     with_profiles = {step for one in points for step in i64_column(one.step).tolist()}
     steps = np.array(sorted({step for line in groups.values() for step in line}), np.int64)
     coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals)
@@ -116,7 +115,7 @@ def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], f
 
     covered: dict[Labels, list[Coverage]] = defaultdict(list)
     for one in integrals:
-        covered[_labels(one.labels)].append(Coverage.from_bytes(one.coverage))
+        covered[tuple(one.labels)].append(Coverage.from_bytes(one.coverage))
     all_ns = length_ns(chain.from_iterable(covered.values()))
     for labels, total in totals.items():
         if own_ns := length_ns(covered[labels]):
@@ -128,7 +127,7 @@ def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, floa
     """Sum the integrals by label group and step."""
     groups: dict[Labels, dict[int, float]] = defaultdict(lambda: defaultdict(float))
     for one in integrals:
-        labels = _labels(one.labels)
+        labels = tuple(one.labels)
         for step, value in zip(i64_column(one.step).tolist(), f64_column(one.value).tolist(), strict=True):
             groups[labels][step] += value
     return groups
@@ -141,11 +140,9 @@ def merge_heatmap(
 
     A ``limit`` of 0 or None returns all groups.
     """
-    groups = _merged(points)
-    ranked = sorted(groups.items(), key=lambda item: (-sum(count for _, count in item[1][0].values()), item[0]))
     series = [
         HeatmapSeries(labels, _slots(cells, best, start_ms, step_ms))
-        for labels, (cells, best) in ranked[: limit or None]
+        for labels, cells, best in _largest(points, attrgetter("count"), limit)
     ]
     return Heatmap(floors, tuple(series))
 
@@ -156,10 +153,31 @@ def heatmap_floors(smallest: int, largest: int) -> list[int]:
     return [smallest + width * bucket // HEATMAP_BUCKETS for bucket in range(HEATMAP_BUCKETS)]
 
 
-def _merged(points: Sequence[PointsReply]) -> dict[Labels, tuple[_Cells, _Best]]:
-    groups: dict[Labels, tuple[_Cells, _Best]] = {}
+def _points_by_group(points: Sequence[PointsReply]) -> dict[Labels, list[PointsReply]]:
+    groups: dict[Labels, list[PointsReply]] = defaultdict(list)
     for reply in points:
-        cells, best = groups.setdefault(_labels(reply.labels), ({}, {}))
+        groups[tuple(reply.labels)].append(reply)
+    return groups
+
+
+def _largest(
+    points: Sequence[PointsReply], column: Callable[[PointsReply], bytes], limit: int | None
+) -> Iterator[tuple[Labels, _Cells, _Best]]:
+    """Yield the ``limit`` groups with the largest sums of a column. Only these groups are merged."""
+    groups = _points_by_group(points)
+
+    def rank(labels: Labels) -> tuple[int, Labels]:
+        return -sum(sum(np.frombuffer(column(reply), "<i8").tolist()) for reply in groups[labels]), labels
+
+    for labels in sorted(groups, key=rank)[: limit or None]:
+        yield labels, *_merged(groups[labels])
+
+
+def _merged(replies: Sequence[PointsReply]) -> tuple[_Cells, _Best]:
+    """Merge the replies for one group."""
+    cells: _Cells = {}
+    best: _Best = {}
+    for reply in replies:
         steps, totals, counts = (i64_column(column).tolist() for column in (reply.step, reply.total, reply.count))
         added = dict(zip(steps, zip(totals, counts, strict=True), strict=True))
         for cell in added.keys() & cells.keys():
@@ -168,11 +186,7 @@ def _merged(points: Sequence[PointsReply]) -> dict[Labels, tuple[_Cells, _Best]]
         for cell, exemplar in _exemplars(reply.exemplars):
             if cell not in best or _rank(exemplar) < _rank(best[cell]):
                 best[cell] = exemplar
-    return groups
-
-
-def _labels(pairs: Sequence[tuple[str, str]]) -> Labels:
-    return tuple((name, value) for name, value in pairs)
+    return cells, best
 
 
 def _rank(exemplar: ProfileExemplar) -> tuple[int, int, bytes, int]:

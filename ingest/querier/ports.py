@@ -94,7 +94,7 @@ class Sources(Protocol):
 
         The callback ``can_do_without`` is called with the sources that have not responded yet. Once the callback
         returns True, those sources get only a short grace period to respond. This method must not raise if a source is
-        unavailable.
+        unavailable. It may raise TooManySeriesError instead of waiting for the remaining replies.
         """
 
 

@@ -20,9 +20,10 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.gauges import LOOK_BACK_NS
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
+from ingest.promql.pages import Alternatives
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
 from ingest.querier.call_metrics import CALL_METRICS, CallMetrics, IncidentSeries
@@ -60,19 +61,28 @@ _LOOKBACK_MS: Final = 5 * MS_PER_MINUTE
 _STEPS_MS: Final = ((24 * MS_PER_HOUR, MS_PER_MINUTE), (240 * MS_PER_HOUR, 5 * MS_PER_MINUTE))
 #: For ranges up to this length, hours without a roll-up are read from raw profiles.
 _RECENT_MS: Final = 2 * MS_PER_HOUR
+_STALE_VALUE: Final = np.array([STALE], np.uint64).view(np.float64)
 _UNITS_PER_SECOND: Final = {"nanoseconds": 1e9, "microseconds": 1e6, "milliseconds": 1e3}
 
 
 class ProfileMetrics:
     """A per-request :class:`ingest.promql.series.SeriesSource` for profile metrics."""
 
-    def __init__(self, querier: Querier, history: History, tenants: tuple[str, ...], incidents: IncidentSeries) -> None:
+    def __init__(
+        self,
+        querier: Querier,
+        history: History,
+        tenants: tuple[str, ...],
+        incidents: IncidentSeries,
+        is_retained: Callable[[str], bool] = lambda _name: True,
+    ) -> None:
         self._querier = querier
         self._history = history
         self._tenants = tenants
         self._incidents = incidents
+        self._is_retained = is_retained
 
-    def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
+    def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
         """Return the series that match any of the matcher lists, with their samples in ``start_ms < time <= end_ms``.
 
         Raises QueryError, QueryRejectedError and UnavailableError.
@@ -90,24 +100,55 @@ class ProfileMetrics:
             np.concatenate([np.zeros(0), *(values for _, values in columns)]),
         )
 
-    def label_sets(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> list[Labels]:
-        """Return the label sets of the matching series.
+    def summed(self, is_retained: Callable[[str], bool]) -> ProfileMetrics:
+        """Return a source whose ``profile_value`` is summed over the labels that ``is_retained`` rejects."""
+        return ProfileMetrics(self._querier, self._history, self._tenants, self._incidents, is_retained)
+
+    def label_sets(self, alternatives: Alternatives, start_ms: int, end_ms: int, limit: int = 0) -> set[Labels]:
+        """Return the label sets of the matching series. See :meth:`Querier.series` for ``limit``.
 
         Function metrics are included only if the selector names a function, because there are too many functions to
         list.
         """
-        found: set[Labels] = set()
+        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        return label_sets.union(*(self._value_series(selection, (), limit) for selection in selections))
+
+    def label_names(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> set[str]:
+        """Return the label names in :meth:`label_sets`, without listing the series."""
+        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        names = {name for labels in label_sets for name, _ in labels}
+        for selection in selections:
+            if stored := whole(self._querier.label_names(selection)):
+                names.update((METRIC_NAME_LABEL, TYPE), filter(_is_public, stored))
+        return names
+
+    def label_values(self, alternatives: Alternatives, start_ms: int, end_ms: int, name: str, limit: int) -> set[str]:
+        """Return the values of one label in :meth:`label_sets`, without listing the series."""
+        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        values: set[str] = set()
+        for selection in selections:
+            if name in (METRIC_NAME_LABEL, TYPE):
+                label_sets |= self._value_series(selection, (LABEL_PROFILE_TYPE,), 0)
+            elif _is_public(name):
+                values |= {*whole(self._querier.label_values(selection, name, limit))}
+        values.update(value for labels in label_sets for label, value in labels if label == name)
+        return values
+
+    def _listed(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> tuple[set[Labels], list[Selection]]:
+        """Return the label sets of the metrics that must be computed, and the selections of ``profile_value``."""
+        label_sets: set[Labels] = set()
+        selections = []
         for matchers in alternatives:
             names = _metric_names(matchers)
             if _functions(matchers) or (VALUE not in names and names - _OF_FUNCTIONS.keys()):
-                found.update(labels for labels, _, _ in self._matching(matchers, start_ms, end_ms))
-                continue
-            if not _matches(matchers, METRIC_NAME_LABEL, VALUE):
-                continue
-            selection = Selection(self._tenants, _stored(matchers), None, start_ms, end_ms)
-            for labels in whole(self._querier.series(selection, ())):
-                found.add(_public(labels, dict(labels).get(LABEL_PROFILE_TYPE, "")))
-        return sorted(found)
+                label_sets.update(labels for labels, _, _ in self._matching(matchers, start_ms, end_ms))
+            elif _matches(matchers, METRIC_NAME_LABEL, VALUE):
+                selections.append(Selection(self._tenants, _stored(matchers), None, start_ms, end_ms))
+        return label_sets, selections
+
+    def _value_series(self, selection: Selection, names: tuple[str, ...], limit: int) -> set[Labels]:
+        listed = whole(self._querier.series(selection, names, limit))
+        return {_public(labels, label_value(labels, LABEL_PROFILE_TYPE)) for labels in listed}
 
     def _matching(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[Labels, I64, F64]]:
         names, functions = _metric_names(matchers), _functions(matchers)
@@ -148,11 +189,11 @@ class ProfileMetrics:
         selection = Selection(self._tenants, _stored(matchers), one, first_ms, last_ms, over_duration=True)
         if metric == VALUE:
             named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
-            labels = whole(self._querier.label_names(named))
+            labels = [name for name in whole(self._querier.label_names(named)) if self._is_retained(name)]
         else:
-            labels = tuple(sorted({LABEL_SERVICE_NAME, *(matcher.name for matcher in selection.matchers)}))
-        names = [name for name in labels if not name.startswith("__")]
-        lines = whole(self._querier.select_series(selection, step_ms, tuple(names), None, average=False))
+            labels = sorted({LABEL_SERVICE_NAME, *(matcher.name for matcher in selection.matchers)})
+        names = tuple(filter(_is_public, labels))
+        lines = whole(self._querier.select_series(selection, step_ms, names, None, average=False))
         for line in lines:
             values = np.array(line.values) / _units(one, step_ms)
             samples = _samples(np.array(line.timestamps_ms, np.int64), values, step_ms)
@@ -167,7 +208,7 @@ class ProfileMetrics:
         start_ms: int,
         end_ms: int,
     ) -> Iterator[tuple[Labels, I64, F64]]:
-        group_by = tuple(sorted(name for name in self._history.labels if not name.startswith("__")))
+        group_by = tuple(sorted(filter(_is_public, self._history.labels)))
         stored = tuple(matcher for matcher in _stored(matchers) if matcher.name not in (FUNCTION, LABEL_PROFILE_TYPE))
         query = HistoryQuery(self._tenants, function, stored, one, start_ms, end_ms, MS_PER_HOUR, group_by)
         found = self._history.of(query)
@@ -195,6 +236,8 @@ def _since_ms(start_ms: int, end_ms: int) -> int:
 
 def _with_stale_markers(times_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
     """Return the samples with a staleness marker wherever the next step has no value."""
+    if len(times_ms) and (times_ms[1:] - times_ms[:-1] <= step_ms).all():  # no gaps: several times faster
+        return np.concatenate((times_ms, times_ms[-1:] + step_ms)), np.concatenate((values, _STALE_VALUE))
     last = np.flatnonzero(np.diff(times_ms, append=2**62) > step_ms)
     markers = np.insert(values.view(np.uint64), last + 1, STALE)
     return np.insert(times_ms, last + 1, times_ms[last] + step_ms), markers.view(np.float64)
@@ -237,8 +280,12 @@ def _stored(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
     return tuple(one for one in renamed if one.name != METRIC_NAME_LABEL)
 
 
+def _is_public(name: str) -> bool:
+    return not name.startswith("__")
+
+
 def _public(labels: Iterable[tuple[str, str]], type_id: str, metric: str = VALUE) -> Labels:
-    visible = {name: value for name, value in labels if value and not name.startswith("__")}
+    visible = {name: value for name, value in labels if value and _is_public(name)}
     return tuple(sorted({**visible, TYPE: type_id, METRIC_NAME_LABEL: metric}.items()))
 
 

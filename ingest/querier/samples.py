@@ -267,10 +267,26 @@ class AllMetrics(PagedSource):
             yield found
         yield from self.stored.pages(alternatives, start_ms, end_ms, step_ms, length_ms)
 
-    def label_sets(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Labels]:
-        """Return the labels of the series that match."""
+    def summed(self, matchers: Sequence[Matcher], is_retained: Callable[[str], bool]) -> AllMetrics:
+        """Return a source that lets the ingesters and workers add up ``profile_value``."""
+        return AllMetrics(self._profiles.summed(is_retained), self.stored)
+
+    def label_sets(self, alternatives: Alternatives, start_ms: int, end_ms: int, limit: int = 0) -> list[Labels]:
+        """Return the labels of the series that match. With a ``limit``, profiles beyond that many may be omitted."""
         stored = self.stored.label_sets(alternatives, start_ms, end_ms)
-        return sorted({*self._profiles.label_sets(alternatives, start_ms, end_ms), *stored})
+        return sorted(self._profiles.label_sets(alternatives, start_ms, end_ms, limit) | stored)
+
+    def label_names(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[str]:
+        """Return the label names of the series that match."""
+        stored = {name for labels in self.stored.label_sets(alternatives, start_ms, end_ms) for name, _ in labels}
+        return sorted(self._profiles.label_names(alternatives, start_ms, end_ms) | stored)
+
+    def label_values(self, alternatives: Alternatives, start_ms: int, end_ms: int, name: str, limit: int) -> list[str]:
+        """Return the values of one label in the series that match. ``limit`` is as in :meth:`label_sets`."""
+        values = self._profiles.label_values(alternatives, start_ms, end_ms, name, limit)
+        stored = self.stored.label_sets(alternatives, start_ms, end_ms)
+        values.update(value for labels in stored for label, value in labels if label == name)
+        return sorted(values)
 
 
 def joined(parts: Sequence[Series]) -> Series:

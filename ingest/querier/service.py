@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from operator import attrgetter
 from typing import Any, Protocol
 
 import msgspec
@@ -63,6 +64,7 @@ from ingest.query_executor.messages import (
     ALL_AT_ONCE,
     CostsReply,
     IntegralReply,
+    LabelCardinality,
     Page,
     PointsReply,
     ReadOp,
@@ -70,6 +72,8 @@ from ingest.query_executor.messages import (
     ReadRequest,
     distinct_labels,
 )
+from ingest.query_executor.samples import OF_SAMPLES
+from ingest.query_executor.series_limit import MAX_TRUNCATED
 from ingest.query_executor.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
@@ -130,21 +134,31 @@ class Querier:
 
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         """Return the sorted label names of the matching series, including private labels."""
-        found = self._metadata(sel, ReadOp.LABEL_NAMES, [])
-        return self._strings(found)
+        return self._strings(self._metadata(sel, ReadOp.LABEL_NAMES))
 
-    def label_values(self, sel: Selection, name: str) -> QueryResult[tuple[str, ...]]:
-        """Return the values of one label over the matching series, sorted."""
-        found = self._metadata(sel, ReadOp.LABEL_VALUES, [name])
-        return self._strings(found)
+    def label_values(self, sel: Selection, name: str, limit: int = 0) -> QueryResult[tuple[str, ...]]:
+        """Return the sorted values of one label over the matching series. See :meth:`series` for ``limit``."""
+        return self._strings(self._metadata(sel, ReadOp.LABEL_VALUES, labels=[name], limit=limit), limit)
 
-    def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
+    def series(self, sel: Selection, label_names: tuple[str, ...], limit: int = 0) -> QueryResult[tuple[Labels, ...]]:
         """Return the distinct label sets of the matching series, reduced to the labels in ``label_names``.
 
-        If ``label_names`` is empty, all labels are returned.
+        If ``label_names`` is empty, all labels are returned. With a ``limit``, the sources stop once they have found
+        that many, so the result is an arbitrary subset.
         """
-        found = self._metadata(sel, ReadOp.PROJECT, list(label_names))
-        return QueryResult(tuple(distinct_labels(found.replies)), found.sources, 0)
+        listed = self._metadata(sel, ReadOp.PROJECT, labels=list(label_names), limit=limit)
+        return QueryResult(tuple(distinct_labels(listed.replies)[: limit or None]), listed.sources, 0)
+
+    def cardinalities(self, sel: Selection, min_values: int) -> QueryResult[tuple[LabelCardinality, ...]]:
+        """Return the sample labels of which one service has ``min_values`` values in a head or block, largest first.
+
+        Each count is the largest of any head or block, and so a lower bound for the range.
+        """
+        listed = self._metadata(sel, ReadOp.LABEL_NAMES, min_values=min_values)
+        counts = sorted((count for reply in listed.replies for count in reply.cardinalities), key=attrgetter("values"))
+        largest = {(count.service_name, count.label): count for count in counts}
+        ranked = sorted(largest.values(), key=lambda count: (-count.values, count.service_name, count.label))
+        return QueryResult(tuple(ranked), listed.sources, 0)
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
         """Return a querier that has the same limits but reads the blocks of a different catalogue."""
@@ -170,7 +184,8 @@ class Querier:
         self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
     ) -> QueryResult[tuple[ReadReply, ...]]:
         """Return the sources' replies to a metrics request, see :mod:`ingest.querier.samples`."""
-        found = self._metadata(sel, op, list(label_names), takes_packed=True, page=page)
+        accepted = {"takes_packed": True, "takes_histograms": op is ReadOp.SAMPLES}
+        found = self._metadata(sel, op, labels=list(label_names), page=page, **accepted)
         return QueryResult(found.replies, found.sources, 0)
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
@@ -470,24 +485,21 @@ class Querier:
             return request
         return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * NS_PER_MS, sel.look_back_ms * NS_PER_MS)
 
-    def _metadata(
-        self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE
-    ) -> FanoutResult:
-        bounds = self._bounds(sel, required=False)
-        request = ReadRequest(
-            op,
-            "",
-            matchers_to_json(sel.conditions),
-            bounds[0] * NS_PER_MS,
-            (bounds[1] + 1) * NS_PER_MS,
-            labels=labels,
-            takes_packed=takes_packed,
-            takes_histograms=op is ReadOp.SAMPLES,
-            page=page,
-        )
-        return read_each(sel.tenants, request, self._fanout.metadata)
+    def _metadata(self, sel: Selection, op: ReadOp, **fields: Any) -> FanoutResult:
+        """Run a request that needs no deduplication. ``fields`` are further fields of the request."""
+        start_ms, end_ms = self._bounds(sel, required=False)
+        range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
+        request = ReadRequest(op, "", matchers_to_json(sel.conditions), *range_ns, **fields)
+        return read_each(sel.tenants, self._limited(sel, request), self._fanout.metadata)
+
+    def _limited(self, sel: Selection, request: ReadRequest) -> ReadRequest:
+        """Add the limit on series. Stored metrics and short listings have limits of their own."""
+        if request.op in OF_SAMPLES or 0 < request.limit <= MAX_TRUNCATED:
+            return request
+        return msgspec.structs.replace(request, max_series=self._limits(sel).max_query_series)
 
     def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> FanoutResult:
+        request = self._limited(sel, request)
         found = read_each(sel.tenants, request, lambda one: self._fanout.rows(one, next(self._rotation), from_rollups))
         if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
             raise UnavailableError(
@@ -498,8 +510,10 @@ class Querier:
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])
 
-    def _strings(self, found: FanoutResult) -> QueryResult[tuple[str, ...]]:
-        return QueryResult(tuple(sorted({text for reply in found.replies for text in reply.strings})), found.sources, 0)
+    def _strings(self, listed: FanoutResult, limit: int = 0) -> QueryResult[tuple[str, ...]]:
+        # Each reply is sorted, so preserving their order makes the sort cheap.
+        strings = sorted(dict.fromkeys(itertools.chain.from_iterable(reply.strings for reply in listed.replies)))
+        return QueryResult(tuple(strings[: limit or None]), listed.sources, 0)
 
     def _bounds(self, sel: Selection, required: bool) -> tuple[int, int]:
         """Validate the query's time range and return the range to read, with both ends inclusive.

@@ -11,20 +11,33 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.fanout import FanoutResult
-from ingest.querier.types import MissingSource, SourceReport
+from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport
 from ingest.query_executor.messages import ReadRequest
+from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError, rejection_message
 
 
 def read_each(
     tenants: Sequence[str], request: ReadRequest, read: Callable[[ReadRequest], FanoutResult]
 ) -> FanoutResult:
-    """Call ``read`` with a copy of ``request`` for each tenant, and combine the results."""
-    found = [read(msgspec.structs.replace(request, tenant=tenant)) for tenant in tenants]
-    if len(found) == 1:
-        return found[0]
-    replies = tuple(reply for one in found for reply in one.replies)
-    return FanoutResult(replies, together([one.sources for one in found]), sum(one.rows for one in found))
+    """Call ``read`` with a copy of ``request`` for each tenant, and combine the results.
+
+    Raises QueryRejectedError if they have more series than the request allows.
+    """
+    results, counter = [], SeriesCounter(request)
+    try:
+        for tenant in tenants:
+            results.append(read(msgspec.structs.replace(request, tenant=tenant)))
+            for reply in results[-1].replies:
+                counter.add(reply)
+    except TooManySeriesError as error:
+        raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, rejection_message(request, error.excess))) from error
+    if len(results) == 1:
+        return results[0]
+    replies = tuple(reply for result in results for reply in result.replies)
+    sources = together([result.sources for result in results])
+    return FanoutResult(replies, sources, sum(result.rows for result in results))
 
 
 def together(reports: Sequence[SourceReport]) -> SourceReport:

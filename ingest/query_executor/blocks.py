@@ -20,6 +20,7 @@ from ingest.profiles.gauges import MAX_GAP_NS, is_settled
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
+from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import joined
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
@@ -47,7 +48,7 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
     ):
         return execute_read(request, blocks, damaged)
     selections = {selection.part_id: selection for selection in request.parts}
-    replies = []
+    replies, counter = [], SeriesCounter(request)
     for block in blocks:
         check_wanted()
         selection = selections.pop(block.part_id, None)
@@ -55,6 +56,10 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
             continue
         parts = [] if selection is None else [selection]
         replies.append(_execute_cached(block, msgspec.structs.replace(request, parts=parts, blocks=[])))
+        try:
+            counter.add(replies[-1])
+        except TooManySeriesError as error:
+            return ReadReply(excess=error.excess)
     whole = joined(replies) if replies else ReadReply()
     gone = sorted(selections) if names_parts else []
     return msgspec.structs.replace(whole, gone=gone, damaged=damaged + whole.damaged)
@@ -69,7 +74,7 @@ def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
     if cached is not None:
         return decode_reply(cached)
     reply = execute_read(request, [block])
-    if not reply.damaged:
+    if not (reply.damaged or reply.excess):
         block.results.put(key, encode_reply(reply))
     return reply
 
@@ -104,5 +109,7 @@ def _cache_key(block: Block, request: ReadRequest) -> bytes:
         costs=request.costs,
         weighting=weighting and msgspec.structs.replace(weighting, start_ns=0, end_ns=0, now_ns=0),
         timestamps=request.timestamps,
+        limit=request.limit,
+        min_values=request.min_values,
     )
     return hashlib.blake2b(encode_request(canonical), digest_size=16).digest()

@@ -26,9 +26,11 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, Band, ExemplarKind
 from ingest.profiles.stacks.columns import I64, Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighted_sum import merge_weighted
+from ingest.query_executor.listings import Listing, cardinalities
 from ingest.query_executor.messages import (
     CostsReply,
     FunctionSumsReply,
+    LabelCardinality,
     PartDigestReply,
     PartHeldReply,
     PartIdentitiesReply,
@@ -39,13 +41,13 @@ from ingest.query_executor.messages import (
     TimestampsReply,
     TimeWeighting,
     TotalsReply,
-    encode_labels,
     i64_bytes,
     i64_column,
     u64_bytes,
     u64_column,
 )
 from ingest.query_executor.selection import MatchingRows
+from ingest.query_executor.series_limit import TooManySeriesError, check_series
 from ingest.query_executor.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
 from ingest.query_executor.timeline import Timeline, add_points, add_to_heatmap, steps_of, values_of
 from ingest.storage.files.errors import StorageError
@@ -56,11 +58,12 @@ from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import is_among
 from ingest.storage.parts.part import Part, Rows, RowSource
 from ingest.storage.parts.sample_sums import merge_samples
-from ingest.storage.parts.series_table import Series, group_rows_by, group_series
+from ingest.storage.parts.series_table import group_rows_by
 from ingest.storage.parts.totals import Totals
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
+Sums = TypeVar("Sums", GroupSums, Totals)
 #: Maximum number of rows for read-ahead. The read-ahead result is discarded if the replicas differ, so it must be cheap
 #: to compute.
 AHEAD_ROWS = 20_000
@@ -110,9 +113,13 @@ class _Reader:
         self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
         self._start_ns, self._end_ns = request.scan_range
         self._sample_labels: set[str] = set()
+        self._groups: set[Labels] = set()  # the label groups of the sums so far
 
     def execute(self) -> ReadReply:
-        reply = msgspec.structs.replace(self._operation(), whole=self._whole)
+        try:
+            reply = msgspec.structs.replace(self._operation(), whole=self._whole)
+        except TooManySeriesError as error:
+            return ReadReply(excess=error.excess)
         return reply if self._request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
     def _operation(self) -> ReadReply:
@@ -143,21 +150,11 @@ class _Reader:
                 return self._values()
             case ReadOp.HELD:
                 return ReadReply(damaged=self._damaged, held=list(self._over(self._in_range(), self._held)))
-            case ReadOp.PROJECT:
-                projection = tuple(self._request.labels)
-                projected = set[Labels]().union(
-                    *self._of_series(lambda series, found: _project(series, found, projection), projection or None)
-                )
-                return ReadReply(damaged=self._damaged, series=list(map(encode_labels, sorted(projected))))
-            case ReadOp.LABEL_NAMES:
-                names = set[str]().union(*self._of_series(lambda series, found: series.label_names(found), None))
-                return ReadReply(damaged=self._damaged, strings=sorted(names))
-            case ReadOp.LABEL_VALUES:
-                wanted = self._request.labels[0]
-                values = set[str]().union(
-                    *self._of_series(lambda series, found: series.label_values(wanted, found), [wanted])
-                )
-                return ReadReply(damaged=self._damaged, strings=sorted(values))
+            case ReadOp.LABEL_NAMES if self._request.min_values:
+                counts = list(chain.from_iterable(self._over(self._in_range(), self._cardinalities)))
+                return ReadReply(damaged=self._damaged, cardinalities=counts)
+            case ReadOp.PROJECT | ReadOp.LABEL_NAMES | ReadOp.LABEL_VALUES:
+                return self._listing()
             case ReadOp.SAMPLES | ReadOp.SAMPLE_SERIES:
                 raise ValueError(f"{self._request.op} is not an operation on profiles")
 
@@ -364,24 +361,23 @@ class _Reader:
 
     def _timeline(self, add: Callable[[ReadRequest, RowSource, Rows, Timeline], int]) -> ReadReply:
         request = self._request
-        timeline = Timeline(tuple(request.labels), request.exemplars is not ExemplarKind.NONE)
+        has_points = self._weighting is None or self._weighting.is_gauge  # other weighted queries read only integrals
+        timeline = Timeline(tuple(request.labels) if has_points else (), partial(check_series, request))
         integrals = IntegralTimeline(request)
 
         def read(part: RowSource, rows: Rows) -> int:
-            if self._weighting is None:
-                return add(request, part, rows, timeline)
-            timed = self._timed(self._weighting, part, rows)
-            rows, matches = timed.rows, self._matches(part, timed.rows)
-            total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
-            integrals.add(part, timed, total * matches)
-            return add(request, part, rows.take(np.flatnonzero(matches & self._is_in_range(rows))), timeline)
+            if self._weighting is not None:
+                timed = self._timed(self._weighting, part, rows)
+                rows, matches = timed.rows, self._matches(part, timed.rows)
+                total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
+                integrals.add(part, timed, total * matches)
+                rows = rows.take(np.flatnonzero(matches & self._is_in_range(rows)))
+            return add(request, part, rows, timeline)
 
         is_plain_sum = add is add_points and self._is_plain_sum()
         counted = sum(self._over_profiles(read, request.labels if is_plain_sum else None))
-        gone = sorted(self._gone)
-        return ReadReply(
-            rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
-        )
+        gone, points = sorted(self._gone), timeline.points() if has_points else []
+        return ReadReply(rows=counted, damaged=self._damaged, gone=gone, points=points, integrals=integrals.replies())
 
     def _is_plain_sum(self) -> bool:
         return self._request.exemplars is ExemplarKind.NONE and not self._request.choice.picks_samples
@@ -392,12 +388,18 @@ class _Reader:
 
         def read(part: Part) -> list[GroupSums]:
             matching, rows = self._rows_to_read(part)
-            return list(matching.sums(rows, request.labels, step_of))
+            return list(map(self._counted, matching.sums(rows, request.labels, step_of)))
 
         return chain.from_iterable(self._over(self._selected(), read))
 
+    def _counted(self, sums: Sums) -> Sums:
+        """Return ``sums``. Raises TooManySeriesError if its groups take the result past the limit."""
+        self._groups.update(sums.groups)
+        check_series(self._request, self._groups)
+        return sums
+
     def _points(self) -> ReadReply:
-        timeline = Timeline(tuple(self._request.labels), with_exemplars=False)
+        timeline = Timeline(tuple(self._request.labels))
         counted = sum(map(timeline.add_sums, self._sums()))
         return ReadReply(counted, sorted(self._gone), self._damaged, points=timeline.points())
 
@@ -415,7 +417,7 @@ class _Reader:
             step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
             keys = *group_rows_by(part.series, rows.series, request.labels), step
             counted += rows.profile_count
-            return Totals.by_leaf(*keys, part, rows.row_index)
+            return self._counted(Totals.by_leaf(*keys, part, rows.row_index))
 
         tables = list(self._over_profiles(read, request.labels, with_totals=False))
         return self._totals_reply(counted, tables)
@@ -429,19 +431,22 @@ class _Reader:
         values = (min(low for low, _ in found), max(high for _, high in found)) if found else None
         return ReadReply(damaged=self._damaged, gone=sorted(self._gone), values=values)
 
-    def _of_series(self, extract: Callable[[Series, I64], Result], names: Collection[str] | None) -> Iterator[Result]:
-        """Yield the result of ``extract`` for the matching series of each part in the range.
+    def _listing(self) -> ReadReply:
+        """List the matching series. The time range selects whole parts: their series are not filtered by time."""
+        listing = Listing(self._request)
 
-        The time range selects whole parts: individual series within a part are not filtered by time. ``names`` has
-        the labels that ``extract`` reads, or is None for all labels.
-        """
+        def read(part: Part) -> str:
+            for table, series in () if listing.is_full else self._matching(part).listed_series(listing.names):
+                listing.add(table, series)
+            return part.part_id
 
-        def read(part: Part) -> list[Result]:
-            found = [extract(*one) for one in self._matching(part).listed_series(names)]
-            self._whole.append(part.part_id)
-            return found
+        self._whole += self._over(self._in_range(), read)
+        return msgspec.structs.replace(listing.reply(), damaged=self._damaged)
 
-        return chain.from_iterable(self._over(self._in_range(), read))
+    def _cardinalities(self, part: Part) -> list[LabelCardinality]:
+        counts = cardinalities(part, self._matching(part).series, self._request.min_values)
+        self._whole.append(part.part_id)
+        return counts
 
 
 def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:
@@ -453,14 +458,6 @@ def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:
         return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
     found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
     return np.unique(np.concatenate([np.zeros(0, np.int64), *found]))
-
-
-def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
-    """Return the distinct label sets of these series, reduced to the labels in ``names``.
-
-    If ``names`` is empty, all labels are included.
-    """
-    return set(group_series(series, found, names)[0] if names else map(series.labels, found.tolist()))
 
 
 #: Instances are hashed into this many cells. Collisions bound the result size and do not bias a comparison.

@@ -144,6 +144,9 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     totals: bool = False  #: POINTS: return one table of totals; older versions return points
     by_leaf: bool = False  #: divide the totals by leaf function
     superseded: list[str] = []  #: DIGESTS: blocks that compaction has replaced, which an ingester need not read
+    max_series: int = 0  #: see :mod:`ingest.query_executor.series_limit`; 0 = unlimited. Older versions ignore it
+    limit: int = 0  #: PROJECT, LABEL_VALUES: stop after this many entries; 0 = all. Older versions return all
+    min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead; older versions return names
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
@@ -302,6 +305,21 @@ class CostsReply(msgspec.Struct, array_like=True, frozen=True):
     table: bytes  #: :func:`ingest.storage.parts.costs.encode_costs`
 
 
+class Excess(msgspec.Struct, array_like=True, frozen=True):
+    """Why a result exceeds the request's ``max_series``."""
+
+    label: str  #: the label with the most values
+    is_of_repeats: bool = False  #: there are few enough distinct series, but too many replies repeat them
+
+
+class LabelCardinality(msgspec.Struct, array_like=True, frozen=True):
+    """The number of values that a service's samples have for one label, within one head or block."""
+
+    service_name: str
+    label: str
+    values: int
+
+
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     """One source's reply. Only the fields for the requested operation are set.
 
@@ -325,7 +343,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     #: MERGE with a time weighting: the weight of a value of 1 in ``profile``, for gauges in nanoseconds. Otherwise 0.
     weight: float = 0.0
     coverage: bytes = b""  #: MERGE with a time weighting: the time that the rows cover
-    integrals: list[IntegralReply] = []  #: POINTS with a time weighting, in addition to ``points``
+    integrals: list[IntegralReply] = []  #: POINTS with a time weighting; a gauge also has ``points``
     costs: list[CostsReply] = []  #: MERGE, if requested; older versions send none
     in_band: bool = False  #: MERGE: the sample filter's value band was applied; older versions ignore it
     #: SAMPLES, if the page limit is exceeded: (last series, estimated weight) for each run of series.
@@ -333,6 +351,8 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     timestamps: list[TimestampsReply] = []
     is_filtered: bool = False  #: the frame filter was applied; older versions ignore it
     totals: list[TotalsReply] = []
+    excess: Excess | None = None  #: if set, the reply has no result
+    cardinalities: list[LabelCardinality] = []
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)
@@ -365,14 +385,20 @@ def encode_labels(labels: Labels) -> msgspec.Raw:
     return msgspec.Raw(msgspec.msgpack.encode(labels))
 
 
+def decode_labels(encoded: bytes) -> Labels:
+    """Undo :func:`encode_labels`."""
+    return _labels_decoder.decode(encoded)
+
+
 def distinct_labels(replies: Iterable[ReadReply]) -> list[Labels]:
     """Return the distinct label sets in the replies, sorted.
 
     Most label sets occur in several replies. Equal sets have equal encodings, so each set is decoded only once.
     """
     # Each reply is sorted, so preserving their order makes the final sort cheap.
-    written = dict.fromkeys(bytes(one) for reply in replies for one in reply.series)
-    return sorted(map(_labels_decoder.decode, written))
+    encoded = dict.fromkeys(bytes(series) for reply in replies for series in reply.series)
+    pairs: dict[tuple[str, str], tuple[str, str]] = {}  # interned, because most series differ in only one label
+    return sorted(tuple(map(pairs.setdefault, labels, labels)) for labels in map(_labels_decoder.decode, encoded))
 
 
 def _decoded(decoder: msgspec.msgpack.Decoder[T], data: bytes) -> T:

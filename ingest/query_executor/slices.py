@@ -79,6 +79,8 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         integrals=_all(reply.integrals for reply in replies),
         timestamps=_all(reply.timestamps for reply in replies),
         totals=_all(reply.totals for reply in replies),
+        excess=next((reply.excess for reply in replies if reply.excess), None),
+        cardinalities=_all(reply.cardinalities for reply in replies),
         costs=_all(reply.costs for reply in replies),
         weights=_all(reply.weights for reply in replies),
         in_band=all(reply.in_band for reply in replies),

@@ -29,7 +29,9 @@ from ingest.query_executor.messages import (
     u64_bytes,
     u64_column,
 )
+from ingest.query_executor.series_limit import check_series
 from ingest.query_executor.timeline import steps_of
+from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.grouping import group_rows
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import group_rows_by
@@ -117,7 +119,8 @@ class IntegralTimeline:
         """
         request = self._request
         groups, of_row = group_rows_by(part.series, timed.rows.series, request.labels)
-        group = np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)[of_row]
+        group = np.array([self._groups.setdefault(key, len(self._groups)) for key in groups], np.int64)[of_row]
+        check_series(request, self._groups)
         first = steps_of(timed.start_ns, request.origin_ns, request.step_ns)
         count = steps_of(timed.end_ns - 1, request.origin_ns, request.step_ns) - first + 1
         count[total == 0] = 0
@@ -140,6 +143,7 @@ class IntegralTimeline:
         steps, covered = np.searchsorted(group, numbers), np.searchsorted(covered_group, numbers)
         replies = []
         for labels, number in sorted(self._groups.items()):
+            check_wanted()
             own, intervals = slice(*steps[number : number + 2]), slice(*covered[number : number + 2])
             coverage = Coverage(start_ns[intervals], end_ns[intervals]).to_bytes()
             replies.append(IntegralReply(list(labels), i64_bytes(step[own]), f64_bytes(value[own]), coverage))

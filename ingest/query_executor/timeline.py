@@ -6,7 +6,7 @@ is retained, so memory is proportional to the result rather than to the data.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -21,6 +21,7 @@ from ingest.query_executor.messages import (
     i64_bytes,
     u64_bytes,
 )
+from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.part import Rows, RowSource
@@ -36,7 +37,7 @@ class Observations:
     cell: I64
     value: I64
     count: I64  #: the number of profiles or spans in ``value``
-    series: I64  #: index of the label set without the group-by labels
+    series: I64  #: index into the part's series; in a timeline, into its labels of exemplars
     time_ns: I64
     id_hi: U64
     id_lo: U64
@@ -52,26 +53,24 @@ class Observations:
 class Timeline:
     """Accumulates observations by label group and cell. Not thread-safe."""
 
-    def __init__(self, group_by: tuple[str, ...], with_exemplars: bool) -> None:
+    def __init__(
+        self, group_by: tuple[str, ...], check: Callable[[Collection[Labels]], None] = lambda _groups: None
+    ) -> None:
         """Create an empty timeline that is grouped by the labels in ``group_by``.
 
-        Exemplars carry the remaining labels.
+        Exemplars carry the remaining labels. ``check`` is called with all groups after each batch, and may raise.
         """
+        self._check = check
         self._group_by = group_by
         self._groups: dict[Labels, int] = {}
-        self._others: dict[Labels, int] = {}
+        self._others: list[Labels] = []
         self._counted: list[I64] = [np.zeros(0, np.int64)] * 4  # group, cell, total, count
         self._best: Observations | None = None
-        self._with_exemplars = with_exemplars
 
-    def numbers(self, table: Series, series: I64) -> tuple[I64, I64]:
-        """Return two indexes for each series: one for its group-by labels, and one for its remaining labels."""
+    def numbers(self, table: Series, series: I64) -> I64:
+        """Return the index of each series' group."""
         groups, of_series = group_series(table, series, self._group_by)
-        group = self._numbered(groups)[of_series]
-        if not self._with_exemplars:
-            return group, np.zeros(len(series), np.int64)
-        rest = (tuple(pair for pair in table.labels(one) if pair[0] not in self._group_by) for one in series.tolist())
-        return group, np.array([self._others.setdefault(one, len(self._others)) for one in rest], np.int64)
+        return self._numbered(groups)[of_series]
 
     def add(self, seen: Observations) -> None:
         """Count the observations of one part."""
@@ -83,16 +82,27 @@ class Timeline:
         return int(sums.profiles.sum())
 
     def _numbered(self, groups: Sequence[Labels]) -> I64:
-        return np.array([self._groups.setdefault(one, len(self._groups)) for one in groups], np.int64)
+        numbers = np.array([self._groups.setdefault(labels, len(self._groups)) for labels in groups], np.int64)
+        self._check(self._groups)
+        return numbers
 
     def _add(self, added: Sequence[I64]) -> None:
         group, cell, total, count = map(np.concatenate, zip(self._counted, added, strict=True))
         self._counted = sum_by((group, cell), total, count)
 
-    def suggest(self, seen: Observations) -> None:
-        """Offer these observations as exemplars. Only the largest observation in each cell is retained."""
-        if len(seen.group):
-            self._best = largest(seen if self._best is None else _joined(self._best, seen))
+    def suggest(self, table: Series, seen: Observations) -> None:
+        """Offer observations of series in ``table`` as exemplars. Only the largest in each cell is retained."""
+        if not len(seen.group):
+            return
+        best = largest(seen)  # first, so that labels are built per cell rather than per series
+        series, of_cell = distinct(best.series)
+        others = [
+            tuple(pair for pair in labels if pair[0] not in self._group_by)
+            for labels in map(table.labels, series.tolist())
+        ]
+        best = replace(best, series=len(self._others) + of_cell)
+        self._others += others
+        self._best = best if self._best is None else largest(_joined(self._best, best))
 
     def points(self) -> list[PointsReply]:
         """Return the points of each non-empty group, sorted by labels."""
@@ -102,6 +112,7 @@ class Timeline:
         best_bounds = bounds if self._best is None else np.searchsorted(self._best.group, numbers)
         replies = []
         for labels, number in sorted(self._groups.items()):
+            check_wanted()
             at = slice(int(bounds[number]), int(bounds[number + 1]))
             if at.stop > at.start:
                 exemplars = self._exemplars(int(best_bounds[number]), int(best_bounds[number + 1]))
@@ -117,10 +128,9 @@ class Timeline:
         if self._best is None:
             return None
         mine = self._best.take(np.arange(first, end))
-        labels = list(self._others)
         used, series = np.unique(mine.series, return_inverse=True)
         return ExemplarsReply(
-            [list(labels[number]) for number in used.tolist()],
+            [list(self._others[number]) for number in used.tolist()],
             i64_bytes(mine.cell),
             i64_bytes(mine.value),
             i64_bytes(series.astype(np.int64)),
@@ -170,10 +180,10 @@ def add_points(request: ReadRequest, part: RowSource, rows: Rows, timeline: Time
         timeline.add(seen)
         counted += int(seen.count.sum())
         if request.exemplars is ExemplarKind.INDIVIDUAL:
-            timeline.suggest(seen)
+            timeline.suggest(part.series, seen)
     if request.exemplars is ExemplarKind.SPAN:
         for seen in _observed(request, part, rows, ExemplarKind.SPAN, timeline):
-            timeline.suggest(seen)
+            timeline.suggest(part.series, seen)
     return counted
 
 
@@ -187,13 +197,13 @@ def add_to_heatmap(request: ReadRequest, part: RowSource, rows: Rows, timeline: 
         in_bucket = replace(seen, cell=cell)
         timeline.add(in_bucket)
         if request.exemplars is not ExemplarKind.NONE:
-            timeline.suggest(in_bucket)
+            timeline.suggest(part.series, in_bucket)
     return len(rows)
 
 
 def values_of(request: ReadRequest, part: RowSource, rows: Rows) -> tuple[int, int] | None:
     """Return the smallest and the largest value in a heatmap of these rows, or None if it would have no values."""
-    nowhere = Timeline((), with_exemplars=False)
+    nowhere = Timeline(())
     low, high = [], []
     for seen in _observed(request, part, rows, request.counted, nowhere):
         if len(seen.value):
@@ -207,7 +217,7 @@ def _observed(
 ) -> Iterator[Observations]:
     """Yield batches of observations, with one entry per row or span that has a value."""
     series, of_row = distinct(rows.series)
-    group, others = timeline.numbers(part.series, series)
+    group = timeline.numbers(part.series, series)
     step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
     for at, value, span, trace in _values(request, part, rows, kind):
         yield Observations(
@@ -215,7 +225,7 @@ def _observed(
             cell=step[at],
             value=value,
             count=rows.profiles[at],
-            series=others[of_row[at]],
+            series=series[of_row[at]],
             time_ns=rows.time_ns[at],
             id_hi=rows.id_hi[at],
             id_lo=rows.id_lo[at],

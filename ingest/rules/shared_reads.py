@@ -20,7 +20,7 @@ import numpy as np
 
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, select_labels
-from ingest.promql.pages import Alternatives, PagedSource, pages_of
+from ingest.promql.pages import Alternatives, PagedSource, pages_of, summed
 from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamplesError
 from ingest.storage.metrics.samples import in_order
 
@@ -147,6 +147,12 @@ class SharedReads:
             with suppress(TooManySamplesError):
                 return iter([self.select(tenant, alternatives, start_ms, end_ms)])
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
+
+    def summed(self, tenant: str, matchers: Sequence[Matcher], is_retained: Callable[[str], bool]) -> SeriesSource:
+        """Return the source for a sum. Sums of computed metrics are not shared, because their series differ."""
+        if any(matcher.name == METRIC_NAME_LABEL and matcher.value in self._computed for matcher in matchers):
+            return summed(self._source(tenant), [matchers], is_retained)
+        return self.of(tenant)
 
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
         """Return a shared read that covers the ``wanted`` series. The read may not have been executed yet."""
@@ -281,3 +287,6 @@ class _TenantSource(PagedSource):
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
         return self.reads.pages(self.tenant, alternatives, start_ms, end_ms, step_ms, length_ms)
+
+    def summed(self, matchers: Sequence[Matcher], is_retained: Callable[[str], bool]) -> SeriesSource:
+        return self.reads.summed(self.tenant, matchers, is_retained)

@@ -3,6 +3,12 @@ import { Loader } from './loader.js';
 import { getPartial, tenant, withParameters } from './page.js';
 
 export class CachedLoader extends Loader {
+  /** `get(path, parameters, signal)` makes the request. */
+  constructor(host, { get = getPartial, ...options } = {}) {
+    super(host, options);
+    this.get = get;
+  }
+
   /** Load data, or return the cached result if the request is unchanged. Returns undefined if loading was cancelled. */
   load(path, parameters) {
     const key = `${tenant()} ${withParameters(path, parameters)}`;
@@ -16,7 +22,7 @@ export class CachedLoader extends Loader {
   async fetch(key, path, parameters) {
     let data;
     try {
-      data = await this.run((signal) => getPartial(path, parameters, signal));
+      data = await this.run((signal) => this.get(path, parameters, signal));
       return data;
     } finally {
       if (data === undefined && this.key === key) this.forget(); // failed or cancelled

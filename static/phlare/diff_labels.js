@@ -1,6 +1,6 @@
 // The form that compares two values of a label: lists of labels and of their values.
 import { SIDES } from './diff_sides.js';
-import { element, failure, getJson } from './page.js';
+import { MAX_LISTED, element, failure, getJson } from './page.js';
 
 /**
  * Fill the form's lists when they are opened.
@@ -14,11 +14,12 @@ export function listLabels(form, details, { range, onnotices }) {
     try {
       const chosen = names.value || await listNames();
       if (!chosen) return;
-      const { names: values } = await getJson(`/api/v1/labels/${encodeURIComponent(chosen)}/values`, { parameters: range() });
+      const parameters = { ...range(), limit: MAX_LISTED };
+      const { names: values, is_truncated: isTruncated } = await getJson(`/api/v1/labels/${encodeURIComponent(chosen)}/values`, { parameters });
       if (names.value !== chosen) return; // another label was selected meanwhile, and its values may already be shown
       for (const side of SIDES) form.elements[`${side}_value`].replaceChildren(...values.map((one) => element('option', {}, one)));
       form.elements.right_value.selectedIndex = Math.min(1, values.length - 1);
-      onnotices([]);
+      onnotices(isTruncated ? [['info', `Not all values of ${chosen} are listed. Type any other into the queries.`]] : []);
     } catch (error) {
       onnotices([failure('Could not load labels', error, list)]);
     }

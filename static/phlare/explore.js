@@ -8,14 +8,14 @@ import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
 import { keepPlaces } from './function_places.js';
 import { GraphPanel } from './graph_panel.js';
-import { LabelBar, countValues } from './labels.js';
+import { LabelBar, loadLabels } from './labels.js';
 import { Legend } from './legend.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
 import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
 import { offerOrigins, originsNotices, showCodeSwitch, sourceNote } from './origins.js';
-import { $, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
+import { $, MAX_LISTED, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
@@ -55,7 +55,7 @@ const PARTS = {
 };
 const MAIN = ['services', 'timeline', 'graph']; // if one of these fails, the page is stale
 const DIVIDED = ['graph', 'top', 'deep']; // parts whose values can be per call
-const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [part, new CachedLoader($(id), { what })]));
+const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [part, new CachedLoader($(id), { what, get: part === 'labels' ? loadLabels : undefined })]));
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
 if (state.values.trace && !state.values.query) state.set({ query: '{}' }, { replace: true }); // a trace crosses services
@@ -111,9 +111,9 @@ const diffAddress = (values) => withParameters($('page').dataset.diff, { ...valu
 
 /** Label names or values for the selector field. */
 async function suggestions({ kind, name }, cached) {
-  const read = (path) => cached(path, async () => (await getJson(path, { parameters: range() })).names);
+  const read = (path, limit) => cached(path, async () => (await getJson(path, { parameters: { ...range(), ...limit } })).names);
   if (kind === 'name') return (await read('/api/v1/labels')).filter((one) => !one.startsWith('__'));
-  return kind === 'value' && name ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`) : [];
+  return kind === 'value' && name ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`, { limit: MAX_LISTED }) : [];
 }
 
 function change(changes) {
@@ -341,9 +341,8 @@ function showChoiceNotices() {
 }
 
 function showLabels(response) {
-  const counted = countValues(response.series);
-  labels.show(state.values.query, counted);
-  const names = [...counted.keys()].filter((name) => name !== 'service_name' || serviceOf(state.values.query) === null);
+  labels.show(state.values.query, response);
+  const names = [...response.labels.keys()].filter((name) => name !== 'service_name' || serviceOf(state.values.query) === null);
   $('group').replaceChildren(new Option('None', ''), ...names.map((name) => new Option(name, name)));
   choose($('group'), state.values.group);
 }

@@ -8,7 +8,7 @@ import { labelList } from './label_list.js';
 import { Loader } from './loader.js';
 import { linkMenu } from './menu_links.js';
 import { metricParameters } from './metric_strip.js';
-import { $, address, cell, element, failure, getJson, getPartial, numberCell, showNotices, showStatus, tenant, withParameters } from './page.js';
+import { $, MAX_LISTED, address, cell, element, failure, getJson, getPartial, numberCell, showNotices, showStatus, tenant, withParameters } from './page.js';
 import * as promql from './promql_completion.js';
 import { RangePicker } from './range_picker.js';
 import { offerRule } from './rule_dialog.js';
@@ -84,7 +84,7 @@ function showSyntaxError(query, location) {
 
 /** Names from the API, such as `labels`, of the series in the range. `metric` restricts them to one metric. */
 async function namesOf(path, metric = '', signal = undefined) {
-  const parameters = { start: range.from / 1000, end: range.until / 1000, 'match[]': metric };
+  const parameters = { start: range.from / 1000, end: range.until / 1000, 'match[]': metric, limit: path.includes('__name__') ? '' : MAX_LISTED };
   return (await getJson(`${API}/${path}`, { parameters, signal })).data;
 }
 

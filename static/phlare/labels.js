@@ -2,7 +2,7 @@
 // such as __name__ are hidden.
 import { counted } from './format.js';
 import { opens } from './menu.js';
-import { element, refill } from './page.js';
+import { MAX_LISTED, element, getPartial, refill } from './page.js';
 import { excluding, formatSelector, including, parseSelector } from './selector.js';
 
 const MAX_ROWS = 200;
@@ -22,13 +22,31 @@ export function countValues(series) {
   return new Map(names.map((name) => [name, [...labels.get(name)].sort(([a, m], [b, n]) => n - m || (a < b ? -1 : 1))]));
 }
 
+/**
+ * Load the labels of a selection. If there are too many series to list, each label's values are requested instead, without
+ * counts. @param path that of the series @returns {labels, truncated, sources}: `labels` is like a result of countValues, and
+ * `truncated` is the set of labels that have further values
+ */
+export async function loadLabels(path, parameters, signal) {
+  const limited = { ...parameters, limit: MAX_LISTED }, truncated = new Set();
+  const { series, is_truncated: isTruncated, sources } = await getPartial(path, limited, signal);
+  if (!isTruncated) return { labels: countValues(series), truncated, sources };
+  const labels = new Map(), { names } = await getPartial('/api/v1/labels', parameters, signal);
+  for (const name of names.filter((one) => !one.startsWith('__'))) { // sequentially, to occupy one server thread
+    const values = await getPartial(`/api/v1/labels/${encodeURIComponent(name)}/values`, limited, signal);
+    labels.set(name, values.names.map((value) => [value, null]));
+    if (values.is_truncated) truncated.add(name);
+  }
+  return { labels, truncated, sources };
+}
+
 export class LabelBar {
   /** `onquery(text)` is called with the new query. */
-  constructor(host, { onquery }) { Object.assign(this, { host, onquery, labels: new Map(), key: '' }); }
+  constructor(host, { onquery }) { Object.assign(this, { host, onquery, labels: new Map(), truncated: new Set(), key: '' }); }
 
-  /** `labels` is a result of countValues, or null to leave the previous labels until new ones are loaded. */
-  show(query, labels = null) {
-    if (labels) this.labels = labels;
+  /** `loaded` is a result of loadLabels, or null to leave the previous labels until new ones are loaded. */
+  show(query, loaded = null) {
+    if (loaded) Object.assign(this, { labels: loaded.labels, truncated: loaded.truncated });
     const key = JSON.stringify([query, ...[...this.labels].map(([name, values]) => [name, values.length])]);
     if (key === this.key) return; // a refresh must not close an open menu or move the focus
     this.key = key;
@@ -47,7 +65,8 @@ export class LabelBar {
   }
 
   label(name, count, matchers) {
-    const button = element('button', { class: 'label', title: `${counted(count, 'value')} of ${name}` }, name, ' ', element('span', { class: 'dim' }, count));
+    const hasMore = this.truncated.has(name), title = `${hasMore ? 'More than ' : ''}${counted(count, 'value')} of ${name}`;
+    const button = element('button', { class: 'label', title }, name, ' ', element('span', { class: 'dim' }, hasMore ? `${count}+` : count));
     const close = opens(button, (panel) => this.values(panel, name, this.labels.get(name) ?? [], (change, value) => {
       close();
       this.onquery(formatSelector(change(matchers, name, value)));
@@ -60,7 +79,7 @@ export class LabelBar {
     const fill = (text) => {
       const found = values.filter(([value]) => value.toLowerCase().includes(text.toLowerCase()));
       const rows = found.slice(0, MAX_ROWS).map(([value, count]) => element('li', {},
-        element('span', { class: 'value' }, value), element('span', { class: 'dim number' }, `${count} series`),
+        element('span', { class: 'value' }, value), element('span', { class: 'dim number' }, count === null ? '' : `${count} series`),
         element('button', { 'aria-label': `Include ${name} ${value}`, onclick: () => choose(including, value) }, '+'),
         element('button', { 'aria-label': `Exclude ${name} ${value}`, onclick: () => choose(excluding, value) }, '−')));
       const rest = found.length - rows.length;
@@ -69,6 +88,7 @@ export class LabelBar {
     const filter = element('input', { type: 'search', 'aria-label': `Filter values of ${name}`, placeholder: 'Filter', oninput: () => fill(filter.value) });
     fill('');
     panel.append(filter, list);
+    if (this.truncated.has(name)) panel.append(element('p', { class: 'dim' }, 'Not all values are listed. Type any other into the query.'));
     return filter;
   }
 }

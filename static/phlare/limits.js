@@ -1,10 +1,11 @@
 // The limits page: limits of a tenant with their current usage, and its pushes of the last day by status.
 import { capitalised, percent, quantity } from './format.js';
-import { $, badge, cell, element, getJson, headCell, numberCell, refill } from './page.js';
+import { $, badge, cell, element, getJson, getPartial, headCell, numberCell, refill } from './page.js';
 import { dateTime } from './time_range.js';
-import { Poller, showFigures } from './poller.js';
+import { Poller, poll, showFigures } from './poller.js';
 
 const PERIOD_SECONDS = 10;
+const LABELS_PERIOD_SECONDS = 300; // counting values reads all sample labels of the last hour
 const HOUR_MS = 3_600_000;
 const HOURS = 25;
 const MIN_MS = 60_000; // minimum duration assumed for an hour that has just begun
@@ -106,6 +107,17 @@ function showCauses(causes, last) {
   }));
 }
 
+/** Name the sample labels with many values. Failures are ignored, because the limits are useful without ingesters. */
+async function showCardinalities() {
+  const { labels, advice } = await getPartial('/api/v1/limits/labels').catch(() => ({ labels: [], advice: '' }));
+  $('many-values').hidden = !labels.length;
+  $('many-values-advice').textContent = advice;
+  $('cardinalities').tBodies[0].replaceChildren(...labels.map((row) => element('tr', {},
+    headCell(element('code', {}, row.label)), cell(row.service_name), cell(row.senders.join(', ') || 'unknown'),
+    element('td', { class: 'number' }, `at least ${row.min_values.toLocaleString('en')}`))));
+}
+
+poll(showCardinalities, LABELS_PERIOD_SECONDS);
 new Poller({
   what: 'the limits',
   host: $('limits'),

@@ -111,6 +111,9 @@ export const getJson = (path, options = {}) => withRetry(options, async () => re
 /** Get JSON and accept a partial result; the response lists the missing sources. */
 export const getPartial = (path, parameters, signal) => getJson(path, { parameters: { ...parameters, partial: true }, signal });
 
+/** The most series or label values that a page requests. A sample label may have millions. */
+export const MAX_LISTED = 10_000;
+
 const queries = new WeakMap(); // signal of a request -> its query ID on the server
 
 /** The number of read and total blocks of a signal's running query; null if unknown. */

@@ -1,7 +1,7 @@
 // Finds the ingesters of a tenant or a series and highlights them on the ring. The search is in the URL.
 import { counted } from './format.js';
 import { Loader } from './loader.js';
-import { $, getJson, showNotices, tenant, terms } from './page.js';
+import { $, MAX_LISTED, getJson, showNotices, tenant, terms } from './page.js';
 import { seriesText } from './series_text.js';
 import { whoAmI } from './identity.js';
 
@@ -72,7 +72,7 @@ export class Lookup {
   async suggest() {
     const whose = $('lookup-tenant').value.trim();
     try {
-      const { series } = await getJson('/api/v1/series', { headers: whose ? { 'X-Scope-OrgID': whose } : {} });
+      const { series } = await getJson('/api/v1/series', { parameters: { limit: MAX_LISTED }, headers: whose ? { 'X-Scope-OrgID': whose } : {} });
       const texts = new Set(series.map(seriesText));
       $('lookup-known').replaceChildren(...[...texts].slice(0, MAX_SUGGESTED).map((text) => new Option(text)));
     } catch { /* it can be typed as well */ }

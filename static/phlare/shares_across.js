@@ -9,9 +9,8 @@ const PREFERRED = ['version', 'release', 'pod', 'instance'];
 export const inOrder = (values) => [...values].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 
 /** The labels that have several values among the series. Release and instance labels come first. */
-export function labelsToCompare(series) {
-  const names = new Set(series.flatMap(Object.keys).filter((name) => !name.startsWith('__')));
-  const several = [...names].filter((name) => new Set(series.map((one) => one[name]).filter(Boolean)).size > 1).sort();
+export function labelsToCompare({ labels, truncated }) {
+  const several = [...labels].filter(([name, values]) => !truncated.has(name) && values.filter(([value]) => value).length > 1).map(([name]) => name);
   return [...PREFERRED.filter((name) => several.includes(name)), ...several.filter((name) => !PREFERRED.includes(name))];
 }
 

@@ -3,6 +3,7 @@
 import { decode, functions, matcher } from './flame_data.js';
 import { counted, percent, quantity } from './format.js';
 import { visible } from './frame_name.js';
+import { loadLabels } from './labels.js';
 import { Loader } from './loader.js';
 import { element, failure, getPartial, headCell, refill, showNotices } from './page.js';
 import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
@@ -53,7 +54,7 @@ export class SideBySide {
 
   async load(parameters, wanted, chosen, signal) {
     const { from, until, query, profile_type: type } = parameters, selection = { from, until, query, profile_type: type };
-    const labels = labelsToCompare((await getPartial('/api/v1/series', selection, signal)).series), label = wanted || labels[0];
+    const labels = labelsToCompare(await loadLabels('/api/v1/series', selection, signal)), label = wanted || labels[0];
     if (!label) return { labels, label: '', offered: [], columns: [] };
     const { series } = await getPartial('/api/v1/timeline', { ...selection, group_by: label, limit: MAX_OFFERED }, signal);
     const offered = series.filter((line) => line.timestamps_ms.at(-1) > from).map((line) => line.labels[label]).filter(Boolean);

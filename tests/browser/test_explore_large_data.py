@@ -63,3 +63,24 @@ def test_any_of_ten_thousand_values_is_found_by_typing(page: Page) -> None:
     panel.get_by_role("button", name="Include pod pod-09999").click()
     expect(page.locator("#query-text")).to_have_value('{service_name="checkout", pod="pod-09999"}')
     loaded(page)
+
+
+def test_labels_are_listed_one_by_one_if_there_are_too_many_series(page: Page) -> None:
+    sources = {"asked": [], "missing": [], "complete": True}
+    truncated = {"series": [], "names": ["a", "b"], "is_truncated": True, "sources": sources}
+    for pattern in ("**/api/v1/series?*profile_type=*limit=10000*", "**/api/v1/labels/region/values?*limit=10000*"):
+        answer_with(page, pattern, 200, json.dumps(truncated))
+    explore(page, query=CHECKOUT, type=CPU)
+    expect(page.locator("#labels .label", has_text="service_name")).to_have_text("service_name 1")
+    page.locator("#labels .label", has_text="region 2+").click()
+    expect(page.locator(".menu")).to_contain_text("Not all values are listed")
+    expect(page.locator(".menu")).not_to_contain_text("series")
+
+
+def test_the_limits_page_names_a_label_with_many_values_and_its_sender(page: Page) -> None:
+    row = {"label": "<b>id", "service_name": "shop", "senders": ["pyroscope-go 1.2.3"], "min_values": 88_000}
+    answer_with(page, "**/api/v1/limits/labels?*", 200, json.dumps({"labels": [row], "advice": "Remove it."}))
+    page.goto("/limits")
+    expect(page.locator("#cardinalities tbody tr > *")).to_have_text(
+        ["<b>id", "shop", "pyroscope-go 1.2.3", "at least 88,000"]
+    )

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { countValues } from '../phlare/labels.js';
 import { MAX_COLUMNS, columnsOf, labelsToCompare, narrowed, sharesAcross } from '../phlare/shares_across.js';
 
 const column = (total, totals, isCut = false) => ({ total, isCut, rows: Object.entries(totals).map(([name, value]) => ({ name, total: value, self: name === 'main' ? 0 : value })) });
@@ -27,5 +28,6 @@ test('a column keeps every condition of the query', () => {
 
 test('labels with one value are not offered, and releases come first', () => {
   const series = [{ __name__: 'a', az: '1', service_name: 's', version: '1', job: 'x' }, { __name__: 'b', az: '2', service_name: 's', version: '2' }];
-  assert.deepEqual(labelsToCompare(series), ['version', 'az']);
+  assert.deepEqual(labelsToCompare({ labels: countValues(series), truncated: new Set() }), ['version', 'az']);
+  assert.deepEqual(labelsToCompare({ labels: countValues(series), truncated: new Set(['az']) }), ['version']);
 });

@@ -28,6 +28,7 @@ from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.query_executor.progress import current
+from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import LIGHT, joined, sliced
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 
@@ -68,6 +69,7 @@ class _Round:
     unanswered: dict[str, str] = field(default_factory=dict)  #: request names by label
     unsent: list[Command] = field(default_factory=list)  #: sent together with the next wait for a reply
     blocks: dict[str, int] = field(default_factory=dict)  #: number of blocks that each slice reads, by label
+    slice_series: SeriesCounter | None = None  #: set if there are slices
 
     @property
     def ttl_seconds(self) -> int:
@@ -107,7 +109,8 @@ class RedisSources:
         """Query several sources in parallel. Return a reply or an error message for each source.
 
         Once all required sources have replied, wait at most :data:`GRACE_SECONDS` for the optional sources. Raises
-        UnavailableError if Redis is unavailable.
+        UnavailableError if Redis is unavailable, and TooManySeriesError once the slices of a bucket query have too many
+        series.
         """
         replies: dict[str, ReadReply | str] = {}
         with self._round(timeout_seconds) as fanout:
@@ -161,6 +164,9 @@ class RedisSources:
             except QueryCancelledError as error:
                 fanout.take_back()
                 raise UnavailableError("The client cancelled the query.") from error
+            except TooManySeriesError:
+                fanout.take_back()
+                raise
             fanout.take_back()
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
@@ -199,7 +205,7 @@ class RedisSources:
             )
 
     def _send_to_workers(self, fanout: _Round, request: ReadRequest) -> None:
-        slices = []
+        slices, fanout.slice_series = [], SeriesCounter(request)
         for number, one in enumerate(sliced(request)):
             label = f"{BUCKET}/{number}"
             slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
@@ -234,7 +240,9 @@ class RedisSources:
                 return
             waiting.discard(reply.source)
             current().add(fanout.blocks.get(reply.source, 0))
-            replies[reply.source] = reply.error or decode_reply(reply.body)
+            replies[reply.source] = result = reply.error or decode_reply(reply.body)
+            if fanout.slice_series and _source_of(reply.source) == BUCKET and isinstance(result, ReadReply):
+                fanout.slice_series.add(result)
 
 
 def slice_message(one: Slice) -> bytes:

@@ -17,6 +17,8 @@ from ingest.querier.profile_metrics import METRICS
 #: The Prometheus version that this API emulates. Grafana uses it to choose which features to use.
 _VERSION = "2.45.0"
 _ESCAPED: Final = re.compile(r"__|_([0-9A-Fa-f]{1,6})_|[^_]")
+#: Profiles are listed up to this many entries beyond a ``limit``. Shorter listings are cut in sorted order.
+_LIMIT_MARGIN: Final = 50_000
 
 
 def unescaped(name: str) -> str:
@@ -33,6 +35,10 @@ def _character(found: re.Match[str]) -> str:
     return chr(min(int(found[1], 16), 0x10FFFF)) if found[1] else found[0][0]
 
 
+def _with_margin(limit: int) -> int:
+    return limit and limit + _LIMIT_MARGIN
+
+
 class PrometheusSeriesView(PrometheusView):
     """Series."""
 
@@ -43,7 +49,9 @@ class PrometheusSeriesView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """List the label sets of the selected series."""
-        return responses.limited([dict(labels) for labels in self.matching(request)], self.limit(request))
+        limit = self.limit(request)
+        label_sets = self.source().label_sets(*self.selection(request), _with_margin(limit))
+        return responses.limited(list(map(dict, label_sets)), limit)
 
     post = both(get)
 
@@ -58,8 +66,7 @@ class LabelsView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """List the names of the labels of the selected series."""
-        found = {name for labels in self.matching(request) for name, _ in labels}
-        return responses.limited(sorted(found), self.limit(request))
+        return responses.limited(self.source().label_names(*self.selection(request)), self.limit(request))
 
     post = both(get)
 
@@ -74,13 +81,13 @@ class PrometheusLabelValuesView(PrometheusView):
     )
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of a label of the selected series."""
-        name = unescaped(name)
+        name, limit = unescaped(name), self.limit(request)
         if name == METRIC_NAME_LABEL and not self.given(request).getlist("match[]"):
             stored = self.source().stored.label_sets([[]], *self.bounds(request), (name,))
-            found = {*METRICS, *(value for labels in stored for _, value in labels)}
+            values = sorted({*METRICS, *(value for labels in stored for _, value in labels)})
         else:
-            found = {value for labels in self.matching(request) for label, value in labels if label == name}
-        return responses.limited(sorted(found), self.limit(request))
+            values = self.source().label_values(*self.selection(request), name, _with_margin(limit))
+        return responses.limited(values, limit)
 
 
 class MetadataView(PrometheusView):

@@ -20,7 +20,8 @@ from ingest.api.rest.parameters import Parameters
 from ingest.api.rest.view import ApiView
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Reason
-from ingest.promql.series import Labels, QueryError, QuerySyntaxError
+from ingest.promql.pages import Alternatives
+from ingest.promql.series import QueryError, QuerySyntaxError
 from ingest.promql.syntax import conditions, parse
 from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
@@ -98,11 +99,10 @@ class PrometheusView(ApiView):
         """Return the source of the request's series."""
         return get_metrics(self.tenants())
 
-    def matching(self, request: Request) -> list[Labels]:
-        """Return the label sets that the request selects. The default time range is the last day."""
+    def selection(self, request: Request) -> tuple[Alternatives, int, int]:
+        """Return the selectors and the range of a listing. The default time range is the last day."""
         chosen = self.given(request).getlist("match[]") or ["{}"]
-        alternatives = [group for text in chosen for group in selected(text)]
-        return self.source().label_sets(alternatives, *self.bounds(request))
+        return [group for text in chosen for group in selected(text)], *self.bounds(request)
 
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day."""

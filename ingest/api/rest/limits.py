@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from typing import Final
 
 from django.conf import settings
 from django.http import HttpResponse
@@ -12,9 +13,20 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import json_response
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
+from ingest.inbox.senders import clients_of
 from ingest.profiles.limits import MIB, Limits
 from ingest.profiles.tenant_limits.limit_report import limit_rows
+from ingest.querier.types import Selection
 from ingest.wiring import processes
+from ingest.wiring.inbox import get_inbox
+
+#: Per head or block. Large applications have fewer routes; an hourly head at this rate reaches the limit in two days.
+_MANY_VALUES: Final = 5_000
+_MAX_LABELS: Final = 100
+_ADVICE: Final = (
+    "Queries that list or group by such a label are slow, and are rejected above max_query_series. Remove the label in "
+    "the sender, or drop it with a relabelling rule. Span and trace ids identify requests without this cost."
+)
 
 
 class LimitsView(ApiView):
@@ -33,6 +45,32 @@ class LimitsView(ApiView):
         in_force, own = processes.get_limits(tenant), processes.get_tenant_settings().overrides().get(tenant, {})
         rows = limit_rows(settings.LIMITS, own, in_force, used_now(tenant, in_force))
         return json_response({"tenant": tenant, "limits": [asdict(row) for row in rows]})
+
+
+class LabelCardinalitiesView(ApiView):
+    """Sample labels with many values."""
+
+    @extend_schema(
+        operation_id="labelCardinalities",
+        parameters=[shapes.RangeQuery],
+        responses={200: shapes.LabelCardinalitiesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
+    )
+    def get(self, request: Request) -> HttpResponse:
+        """List the sample labels that have thousands of values in one service, largest first."""
+        query, tenant = self.read_query(shapes.RangeQuery), self.tenant()
+        selection = Selection((tenant,), (), None, query["from"], query["until"])
+        result = processes.get_querier().cardinalities(selection, _MANY_VALUES)
+        rows = get_inbox().rows(tenant) if result.value else []
+        labels = [
+            {
+                "label": count.label,
+                "service_name": count.service_name,
+                "senders": clients_of(rows, count.service_name),
+                "min_values": count.values,
+            }
+            for count in result.value[:_MAX_LABELS]
+        ]
+        return self.result_response(result, labels=labels, advice=_ADVICE)
 
 
 class TenantLimitsView(ApiView):

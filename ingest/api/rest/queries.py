@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import uuid
+from collections.abc import Sized
 from typing import Any
 
 from django.http import HttpResponse
@@ -28,6 +29,11 @@ def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
     rows = query["matchers"], query["profile_type"], query["from"], query["until"]
     return Selection(tenants, *rows, choice, frames=frames)
+
+
+def _truncation(entries: Sized, limit: int) -> dict[str, bool]:
+    """Return the response field that says whether a listing, read up to one entry past ``limit``, is truncated."""
+    return {"is_truncated": len(entries) > limit} if limit else {}
 
 
 class QueryView(ApiView):
@@ -89,13 +95,18 @@ class LabelValuesView(ApiView):
     """Values of a label."""
 
     @extend_schema(
-        operation_id="labelValues", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesResponse, **_ERRORS}
+        operation_id="labelValues",
+        parameters=[shapes.ListingQuery],
+        responses={200: shapes.LabelValuesResponse, **_ERRORS},
     )
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of one label over the matching series, sorted."""
-        query = self.read_query(shapes.SelectorQuery)
-        result = processes.get_querier().label_values(_selection(self.tenants(), query), name)
-        return self.result_response(result, names=list(result.value))
+        query = self.read_query(shapes.ListingQuery)
+        limit = query["limit"]
+        result = processes.get_querier().label_values(_selection(self.tenants(), query), name, limit and limit + 1)
+        return self.result_response(
+            result, names=list(result.value[: limit or None]), **_truncation(result.value, limit)
+        )
 
 
 class SeriesView(ApiView):
@@ -107,9 +118,10 @@ class SeriesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the distinct label sets of the matching series."""
         query = self.read_query(shapes.SeriesQuery)
-        names = shapes.comma_separated(query["labels"])
-        result = processes.get_querier().series(_selection(self.tenants(), query), names)
-        return self.result_response(result, series=[dict(labels) for labels in result.value])
+        names, limit = shapes.comma_separated(query["labels"]), query["limit"]
+        result = processes.get_querier().series(_selection(self.tenants(), query), names, limit and limit + 1)
+        series = list(map(dict, result.value[: limit or None]))
+        return self.result_response(result, series=series, **_truncation(result.value, limit))
 
 
 class FlameGraphView(ApiView):

@@ -17,6 +17,7 @@ from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
+from ingest.profiles.tenant_limits.limit_table import MAX_COUNT
 from ingest.text.units import format_duration
 
 _RANGE_HELP = (
@@ -256,7 +257,19 @@ class FunctionGraphQuery(FlameGraphQuery):
         return attrs
 
 
-class SeriesQuery(SelectorQuery):
+class ListingQuery(SelectorQuery):
+    """A query for label values or label sets."""
+
+    limit = CountField(
+        required=False,
+        default=0,
+        min_value=0,
+        max_value=MAX_COUNT,
+        help_text="Return at most this many entries; which ones is not defined. Default: all.",
+    )
+
+
+class SeriesQuery(ListingQuery):
     """A query for label sets."""
 
     labels = WordsField(
@@ -425,7 +438,17 @@ class NamesResponse(QueryResponse):
     names = serializers.ListField(child=serializers.CharField())
 
 
-class SeriesResponse(QueryResponse):
+class ListingResponse(QueryResponse):
+    """A listing that may be limited."""
+
+    is_truncated = serializers.BooleanField(required=False, help_text="With `limit`: whether entries were omitted.")
+
+
+class LabelValuesResponse(NamesResponse, ListingResponse):
+    """Label values."""
+
+
+class SeriesResponse(ListingResponse):
     """Distinct label sets."""
 
     series = serializers.ListField(child=serializers.DictField(child=serializers.CharField()))
@@ -539,6 +562,24 @@ class LimitsResponse(serializers.Serializer):
 
     tenant = serializers.CharField()
     limits = LimitResponse(many=True)
+
+
+class LabelCardinalityResponse(serializers.Serializer):
+    """A sample label with many values."""
+
+    label = serializers.CharField()
+    service_name = serializers.CharField()
+    senders = serializers.ListField(
+        child=serializers.CharField(), help_text="The clients that push this service, as far as the inbox knows them."
+    )
+    min_values = serializers.IntegerField(help_text="Lower bound on the label's number of values in this service.")
+
+
+class LabelCardinalitiesResponse(QueryResponse):
+    """The sample labels with many values."""
+
+    labels = LabelCardinalityResponse(many=True)
+    advice = serializers.CharField()
 
 
 class TenantLimitsResponse(serializers.Serializer):

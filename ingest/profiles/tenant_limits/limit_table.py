@@ -248,6 +248,12 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     ),
     LimitInfo("max_query_length_ns", _QUERIES, "Maximum time range of a query. 0 disables the limit."),
     LimitInfo(
+        "max_query_series",
+        _QUERIES,
+        "Maximum number of series in a listing or timeline of profiles. Each set of sample labels counts, unless the "
+        "query adds them up. A list of label values may be eight times as long. 0 disables the limit.",
+    ),
+    LimitInfo(
         "max_flamegraph_nodes_default",
         _QUERIES,
         "Number of flame graph nodes if the request does not specify a number.",

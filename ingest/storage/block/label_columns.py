@@ -15,7 +15,9 @@ from ingest.profiles.coverage import ranges
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block.files import BlockFiles
 from ingest.storage.block.symbol_tables import column, whole
+from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.grouping import Integers, distinct
+from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn
 
 #: Rows per row group of a file with labels. The series of one service and profile type are in one or two groups.
@@ -82,8 +84,10 @@ class StoredLabels(ColumnarSeries):
             yield first, np.arange(len(series)), series - self._starts[first]
             return
         groups = np.searchsorted(self._starts, series, side="right") - 1
-        for group in np.flatnonzero(np.bincount(groups)).tolist():
-            at = np.flatnonzero(groups == group)
+        order, bounds = np.argsort(groups, kind="stable"), offsets_of(np.bincount(groups))
+        for group in np.flatnonzero(np.diff(bounds)).tolist():
+            check_wanted()
+            at = order[bounds[group] : bounds[group + 1]]
             yield group, at, series[at] - self._starts[group]
 
     def _row_group(self, group: int) -> LabelMaps:

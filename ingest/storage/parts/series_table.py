@@ -11,7 +11,7 @@ import sys
 import threading
 from abc import ABC, abstractmethod
 from array import array
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -128,11 +128,14 @@ def group_series(table: Series | ColumnarSeries, series: I64, names: Collection[
     columns = {name: table.column(name, series) for name in sorted(set(names))}
     columns = {name: column for name, column in columns.items() if column.values}
     member, group = group_rows([column.codes + 1 for column in columns.values()], len(series))
-    pairs = [
-        [(name, column.values[code]) if code >= 0 else None for code in column.codes[member].tolist()]
-        for name, column in columns.items()
-    ]
-    return [tuple(filter(None, one)) for one in zip(*pairs, strict=True)] if pairs else [()] * len(member), group
+    pairs = [_pairs(name, column, member) for name, column in columns.items()]
+    return [tuple(filter(None, row)) for row in zip(*pairs, strict=True)] if pairs else [()] * len(member), group
+
+
+def _pairs(name: str, column: LabelColumn, rows: I64) -> Iterator[tuple[str, str] | None]:
+    """Return each row's label, or None if it lacks the label. Rows with equal values share one tuple."""
+    codes = column.codes[rows].tolist()
+    return map({code: (name, column.values[code]) for code in set(codes) if code >= 0}.get, codes)
 
 
 def group_rows_by(table: Series, row_series: Integers, names: Collection[str]) -> tuple[list[Labels], I64]:

@@ -16,6 +16,7 @@ from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.files.errors import StorageError
+from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.grouping import distinct
 from ingest.storage.parts.labelled_series import LabelledSeries, possible_label_sets
@@ -37,6 +38,7 @@ def row_batches(rows: Rows) -> Iterator[Rows]:
     first = np.flatnonzero(np.diff(rows.series.astype(np.int64), prepend=-1))
     batch = offsets_of(rows.profiles)[first] // BATCH_GROUPS
     for start, end in pairwise([*first[np.diff(batch, prepend=-1) > 0].tolist(), len(rows)]):
+        check_wanted()
         yield rows.take(np.arange(start, end))
 
 

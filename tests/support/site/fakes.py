@@ -283,16 +283,20 @@ class MemoryQuerier:
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         return self._result(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
 
-    def label_values(self, sel: Selection, name: str) -> QueryResult[tuple[str, ...]]:
-        rows = self._rows("label_values", sel, name)
-        return self._result(tuple(sorted({value for row in rows for key, value in row.labels if key == name})))
+    def label_values(self, sel: Selection, name: str, limit: int = 0) -> QueryResult[tuple[str, ...]]:
+        values = {value for row in self._rows("label_values", sel, name) for key, value in row.labels if key == name}
+        return self._result(tuple(sorted(values)[: limit or None]))
 
-    def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
+    def series(self, sel: Selection, label_names: tuple[str, ...], limit: int = 0) -> QueryResult[tuple[Labels, ...]]:
         rows = self._rows("series", sel, label_names)
         projected = {
             tuple((name, value) for name, value in row.labels if not label_names or name in label_names) for row in rows
         }
-        return self._result(tuple(sorted(projected)))
+        return self._result(tuple(sorted(projected)[: limit or None]))
+
+    def cardinalities(self, sel: Selection, min_values: int) -> QueryResult[tuple]:
+        """Return no labels, because the rows have no sample labels."""
+        return self._result(())
 
     def over(self, catalogue: object, deletions: object) -> MemoryQuerier:
         return self

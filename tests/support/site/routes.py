@@ -180,6 +180,7 @@ ROWS = [
     Row("api/v1/queries/<uuid:query>", "DELETE", Kind.QUERY),
     Row("api/v1/queries/<uuid:query>", "GET", Kind.QUERY),
     Row("api/v1/limits", "GET", Kind.QUERY),
+    Row("api/v1/limits/labels", "GET", Kind.QUERY),
     Row("api/v1/tenant_limits", "GET", Kind.QUERY),
     Row("api/v1/binaries", "GET", Kind.QUERY),
     Row("api/v1/inbox", "GET", Kind.QUERY),
