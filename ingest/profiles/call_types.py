@@ -35,6 +35,8 @@ BACKLOG_QUERIES: Final = ProfileType("call_backlog", "backlog_queries", "count",
 BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
+#: The versions of Python and of the imported distributions, see :mod:`ingest.releases.analysis.upgrades`.
+PACKAGES: Final = ProfileType("packages", "packages", "count", "", "")
 #: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
 MAIN_COUNTS: Final = (
     CALLS,
@@ -47,5 +49,6 @@ MAIN_COUNTS: Final = (
     RUNNING_CALLS,
     DEATHS,
     RUNS,
+    PACKAGES,
 )
 COUNT_NAMES: Final = frozenset(main.name for main in MAIN_COUNTS)

@@ -10,7 +10,9 @@ from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.layout import Layout
 from phlareweb.agent.native_ids import DefinitionIds
 
-def open(layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], call: ContextVar[Any], /) -> None:
+def open(
+    layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], call: ContextVar[Any], link: ContextVar[object], /
+) -> None:
     """Allocate the tables. Raises OSError if the process may not read its own memory, or is profiled already."""
 
 def measure_layout(generator: object, first_argument: object, frame: FrameType, /) -> bool:
@@ -65,6 +67,9 @@ def register_thread() -> bool:
 def name_thread(thread: int, name: str, /) -> None:
     """Log the name of a thread."""
 
+def log_imports(sample: bytes, /) -> None:
+    """Log the serialized result of ``imports.import_sample``."""
+
 def begin_call(pairs: LabelPairs, /) -> Call:
     """See ``Recorder.begin_call``."""
 
@@ -73,6 +78,12 @@ def count_query(start_ns: int, statement: str | None = None, suspended: FrameTyp
 
 def call_site() -> int:
     """See ``Recorder.call_site``."""
+
+def capture_link() -> bytes | None:
+    """See ``Recorder.capture_link``."""
+
+def run_linked(link: object, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
+    """See ``Recorder.run_linked``."""
 
 def link_stacks(is_linked: bool, /) -> None:
     """Set whether the stacks of the greenlet that the calling function switches to continue in its callers.

@@ -6,6 +6,7 @@ import os
 import sys
 from _thread import get_ident
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from importlib.machinery import ModuleSpec
 from types import ModuleType
@@ -22,6 +23,8 @@ class ImportHooks:
     def __init__(self) -> None:
         self._hooks: dict[str, list[Hook]] = {}
         self._searching: set[tuple[int, str]] = set()
+        #: Receives the name of each top-level module that is searched for.
+        self.on_import: Callable[[list[str]], None] = lambda _names: None
 
     def register(self, name: str, hook: Hook) -> None:
         """Call ``hook`` with a module once the module has been imported, or immediately if it is already loaded.
@@ -43,6 +46,9 @@ class ImportHooks:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        if path is None:
+            with suppress(Exception):
+                self.on_import([name])
         # The import hooks of tracing libraries search again in the same way, and so come back here.
         if name not in self._hooks or (search := (get_ident(), name)) in self._searching:
             return None

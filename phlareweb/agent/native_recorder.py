@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from os import close  # bound early, so that the program's mock is not called
 from typing import Any
 
@@ -17,6 +17,7 @@ from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.import_hooks import ImportHooks
+from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
 from phlareweb.agent.layout import LAYOUTS
 from phlareweb.agent.loops import RunningLoops
@@ -26,6 +27,7 @@ from phlareweb.agent.queries import awaiting
 from phlareweb.agent.recorder import Recorder
 from phlareweb.agent.schemas import POLLS_PER_THRESHOLD
 from phlareweb.agent.spans import current_span
+from phlareweb.agent.stack_links import task_link
 from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.tasks import TaskNames, follow_rename
 
@@ -59,7 +61,7 @@ class NativeRecorder(Recorder):
         """Raises OSError if the C extension does not support this interpreter."""
         if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
             raise OSError("this version of Python is not supported yet")
-        _native.open(layout, current, current_span, current_call)
+        _native.open(layout, current, current_span, current_call, task_link)
         _native.hook_calls(
             _CallLabelIds(loops),
             DefinitionIds(_MAX_STATEMENTS, "there are more than {} SQL statements: further ones are not shown"),
@@ -72,6 +74,7 @@ class NativeRecorder(Recorder):
         if not (_measure_layout() and _reads_stacks_correctly()):
             raise OSError("this build of Python has an unknown memory layout")
         self.begin_call, self.count_query, self.call_site = _native.begin_call, _native.count_query, _native.call_site
+        self.capture_link, self.run_linked = _native.capture_link, _native.run_linked
         self._config, self._channel, self._import_hooks = config, channel, import_hooks
         self._loops, self._tasks = loops, tasks
         self._cpu_period_ns = 10**9 // config.sample_rate_hz
@@ -113,6 +116,10 @@ class NativeRecorder(Recorder):
     def add_thread(self, name: str) -> None:
         _native.name_thread(threading.get_native_id(), name)
         _native.register_thread()
+
+    def add_imports(self, modules: Iterable[str], /) -> None:
+        if sample := import_sample(modules):
+            _native.log_imports(serialized(sample))
 
     def watch_loop(self, is_in_callback: bool, /) -> None:
         """See :class:`LoopWatcher`."""
@@ -160,6 +167,7 @@ class NativeRecorder(Recorder):
         """Start another uploader if the previous one was killed."""
         try:
             self._attach()
+            self.add_imports(list(sys.modules))
         except OSError as error:
             report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
 

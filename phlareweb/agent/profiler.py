@@ -27,6 +27,7 @@ from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.recorder import QueryCounter, Recorder
+from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
 
@@ -41,6 +42,7 @@ class ProcessProfiler:
         self.import_hooks = ImportHooks()
         self._loops = RunningLoops()
         self._tasks = TaskNames(self._loops)
+        self.links = StackLinks()
         self._recorder: Recorder | None = None
         self._uncounted = CallCounter(is_counting=False)
         # These three become the attributes of the `Recorder`, so callers look them up at each use.
@@ -53,6 +55,7 @@ class ProcessProfiler:
         self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
         atexit.register(self._exit)  # early, so that it runs last
         self.import_hooks.register("asyncio", self._hook_asyncio)
+        self.import_hooks.register("uvloop", lambda uvloop: self.links.hook_loop(uvloop.Loop))
         self.import_hooks.register("gevent", self._tasks.hook_gevent)
 
     @property
@@ -145,6 +148,7 @@ class ProcessProfiler:
     def _hook_asyncio(self, asyncio: Any) -> None:
         self._loops.hook_asyncio(asyncio)
         self._tasks.hook_asyncio(asyncio)
+        self.links.hook_loop(asyncio.BaseEventLoop)
 
     def _start(self) -> None:
         if (recorder := self._recorder) is None:
@@ -153,6 +157,7 @@ class ProcessProfiler:
         else:
             recorder.start()
         self.begin_call, self.count_query = recorder.begin_call, recorder.count_query
+        self.links.capture_link, self.links.run_linked = recorder.capture_link, recorder.run_linked
         self.call_site, self._has_started = recorder.call_site, True
 
     def _start_best_recorder(self) -> Recorder:
@@ -176,6 +181,8 @@ class ProcessProfiler:
         return recorder
 
     def _install_hooks(self, recorder: Recorder) -> None:
+        self.import_hooks.on_import = recorder.add_imports
+        recorder.add_imports(list(sys.modules))
         os.register_at_fork(after_in_child=self._after_fork)
         if sys.version_info >= (3, 12):
             os.register_at_fork(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from types import FrameType
-from typing import Protocol
+from typing import Any, Protocol
 
 from phlareweb.agent.calls import Call
 from phlareweb.agent.delivery.profiles import LabelPairs
@@ -27,12 +27,16 @@ class Recorder(ABC):
 
     #: The number of threads that it runs.
     own_threads: int
-    # The next three are valid once `start` has returned. They run for every request or query.
+    # The following are valid once `start` has returned. They run for every request or query.
     #: Begins a call in the current context. In a fork that does not record yet, it starts the profiler first.
     begin_call: Callable[[LabelPairs], Call]
     count_query: QueryCounter
     #: Returns the stack that called the caller, as a value for ``queries.awaiting``.
     call_site: Callable[[], object]
+    #: Returns a link to the stack that called the caller, or None if no call is running. See ``stack_links.py``.
+    capture_link: Callable[[], object]
+    #: Takes a link, a function and its arguments. While the function runs, the thread's stacks continue in the link.
+    run_linked: Callable[..., Any]
 
     #: ``_native.send_exit_status``, if it works in this process.
     send_exit_status: Callable[[int, int], None] | None = None
@@ -52,6 +56,10 @@ class Recorder(ABC):
     @abstractmethod
     def add_thread(self, name: str) -> None:
         """Register the calling thread, which has just started. Does nothing for a greenlet that emulates a thread."""
+
+    @abstractmethod
+    def add_imports(self, modules: Iterable[str], /) -> None:
+        """Report the names of imported modules to the uploader."""
 
     @abstractmethod
     def ensure_thread(self) -> bool:

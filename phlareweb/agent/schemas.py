@@ -50,11 +50,17 @@ PEAK = ProfileSchema("memory", (("inuse_peak_space", _BYTES),), _SPACE, is_gauge
 MEMORY_LIMIT = ProfileSchema(
     "memory_limit", (("inuse_limit", "kibibytes"), ("inuse_working_set", "kibibytes")), is_gauge=True
 )
+PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
+#: Never uploaded: the uploader makes ``PACKAGES`` of it.
+IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
 STREAM_KIND, RUN_KIND = ("call_kind", "stream"), ("call_kind", "run")
 
+#: These separate a stack from the one that started it, see ``stack_links.py``.
+CHILD_TASK: Frame = ("[child task]", "", 0)
+WORKER_THREAD: Frame = ("[worker thread]", "", 0)
 GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
 NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)

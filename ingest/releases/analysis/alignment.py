@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Set
 from dataclasses import replace
 from typing import Final
 
@@ -23,6 +24,8 @@ _TEMPLATE: Final = re.compile(r".+\.(?:html?|txt|xml|j2|jinja2?)$")
 _ENGINE: Final = re.compile(r"(?:\w*Node\.render_annotated|root|block_\w+)(?:\.<locals>\.\w+)*$")
 #: Runs the work of asynchronous SQLAlchemy. Those profilers record that work without its callers.
 _SPAWN: Final = "greenlet_spawn"
+#: Below these frames is work that version 0.9 and other profilers record without the stack that started it.
+_LINKS: Final = frozenset({"[child task]", "[worker thread]"})
 
 
 def aligned(left: StackProfile, right: StackProfile) -> tuple[StackProfile, StackProfile]:
@@ -33,6 +36,9 @@ def aligned(left: StackProfile, right: StackProfile) -> tuple[StackProfile, Stac
         left, right = _without(left, dropped), _without(right, dropped)
     if _SPAWN in was | now:
         left, right = _detached_like(left, right), _detached_like(right, left)
+    if links := _LINKS & (was ^ now):
+        starts = set[str]().union(*(_names_of(side, _called_by(side, links)) for side in (left, right)))
+        left, right = (_detached(side, _nodes_of(side, starts)) for side in (left, right))
     return left, right
 
 
@@ -56,16 +62,19 @@ def _without(profile: StackProfile, names: set[str]) -> StackProfile:
 
 def _detached_like(profile: StackProfile, other: StackProfile) -> StackProfile:
     """Make roots of the greenlets' functions that ``other`` has only as roots."""
-    roots = _names_of(other, other.symbols.node_parent == 0) - _names_of(other, _spawned(other))
-    is_detached = _spawned(profile) & _nodes_of(profile, roots)
-    return _rebuilt(profile, np.where(is_detached, 0, profile.symbols.node_parent), profile.node_self)
+    roots = _names_of(other, other.symbols.node_parent == 0) - _names_of(other, _called_by(other, {_SPAWN}))
+    return _detached(profile, _called_by(profile, {_SPAWN}) & _nodes_of(profile, roots))
 
 
-def _spawned(profile: StackProfile) -> NDArray[np.bool_]:
-    return _nodes_of(profile, {_SPAWN})[profile.symbols.node_parent]
+def _detached(profile: StackProfile, is_root: NDArray[np.bool_]) -> StackProfile:
+    return _rebuilt(profile, np.where(is_root, 0, profile.symbols.node_parent), profile.node_self)
 
 
-def _nodes_of(profile: StackProfile, names: set[str]) -> NDArray[np.bool_]:
+def _called_by(profile: StackProfile, names: Set[str]) -> NDArray[np.bool_]:
+    return _nodes_of(profile, names)[profile.symbols.node_parent]
+
+
+def _nodes_of(profile: StackProfile, names: Set[str]) -> NDArray[np.bool_]:
     """Return a mask of the nodes of these functions. Node 0 has no function."""
     is_named = np.array([name in names for name in function_names(profile.symbols)], np.bool_)
     return np.append(False, is_named[profile.symbols.node_location[1:]])

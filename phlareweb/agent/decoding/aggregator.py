@@ -165,6 +165,7 @@ class EventAggregator:
         self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])
         self._add_exceptions(by_kind[events.EXCEPTION])
         self._add_queries(interval)
+        self._profiles[schemas.IMPORTS] |= interval.imports
         self._calls.close_interval(interval, self._cpu)
         self._add_cpu_times(by_kind[events.CPU_TIME])
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.symbols import CodeInfo, HashedStack, SymbolTable, is_profiler_frame
-from phlareweb.agent.delivery.profiles import Stack
+from phlareweb.agent.delivery.profiles import Samples, Stack
 from phlareweb.agent.spans import NO_SPAN
 from phlareweb.agent.stacks import without_dispatch
 
@@ -33,18 +33,19 @@ THREAD_NAME = 10
 CPU_TIME = 11  #: value: CPU time outside meters; detail: the thread has ended. Thread 0 stands for unknown threads.
 SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; count: its old size
 WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
+IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
 # The rest are samples. Their payload is a stack.
-CPU = 14  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
-CALLER = 15  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
-NATIVE = 16  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
-WALL = 17  #: value: time; count: samples; reference: identifies the sampling cycle; detail: it waits for tasks
-TASK = 18  #: as WALL, of a suspended task
-STALL = 19  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
-ALLOCATION = 20  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
-LOCK_WAIT = 21  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
-LOCK_HOLD = 22  #: as LOCK_WAIT; count: releases
-EXCEPTION = 23  #: count: exceptions
-CRASH = 24  #: the thread has received a fatal signal
+CPU = 15  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
+CALLER = 16  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
+NATIVE = 17  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
+WALL = 18  #: value: time; count: samples; reference: identifies the sampling cycle; detail: it waits for tasks
+TASK = 19  #: as WALL, of a suspended task
+STALL = 20  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
+ALLOCATION = 21  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
+LOCK_WAIT = 22  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
+LOCK_HOLD = 23  #: as LOCK_WAIT; count: releases
+EXCEPTION = 24  #: count: exceptions
+CRASH = 25  #: the thread has received a fatal signal
 
 #: `struct event`. Calls and queries are frequent, so they stay plain tuples of these fields.
 HEADER = struct.Struct("=BBHIIIQIIqqQ")
@@ -96,6 +97,7 @@ class Interval:
         self.failures: dict[int, Stack] = {}
         self.meters: list[Header] = []
         self.queries: list[Header] = []
+        self.imports: Samples = {}
         #: The issuing and the awaiting stack, by the reference of a query.
         self.sites: dict[int, tuple[Stack, Stack]] = {}
 
@@ -136,7 +138,9 @@ class EventDecoder:
             header = HEADER.unpack_from(log, position)
             kind, size, start = header[KIND], header[SIZE], position + HEADER.size
             payload, position = log[start : start + size], start + (size + 7 & ~7)
-            if kind > INTERVAL:
+            if kind == IMPORTS:
+                self.current.imports[marshal.loads(payload)] = [1]
+            elif kind > INTERVAL:
                 self._add_event(header, payload)
             elif kind < CALL:
                 self._add_symbol(header, payload)

@@ -8,15 +8,18 @@ from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.delivery.profiles import Frame, Stack
-from phlareweb.agent.schemas import TRUNCATED
+from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, WORKER_THREAD
+from phlareweb.agent.stack_links import TASK_STARTER
 from phlareweb.agent.stacks import cut
 from phlareweb.agent.template_frames import frame_in
 
 _CO_COROUTINE = 0x80
 _PROFILER_FOLDER = "/phlareweb/agent/"
 _MAX_CACHED_STACKS = 2048
-#: A stack continues in a site if its last location is this value plus the site's id.
-_SITE_MARKER = 0xFFFFFFFF << 32
+#: A stack continues in a site if its last location has one of these as its function, and the site's id as its offset.
+_SITE_MARKER, _TASK_MARKER, _THREAD_MARKER = 0xFFFFFFFF, 0xFFFFFFFE, 0xFFFFFFFD
+#: The functions that run a step of a task. uvloop's own are compiled, and have no frames.
+_TASK_RUNNERS = ("Handle._run", TASK_STARTER)
 
 
 class HashedStack(tuple[Frame, ...]):
@@ -54,6 +57,7 @@ class SymbolTable(dict[int, Frame | None]):
         self.functions: dict[int, CodeInfo] = {}
         self._definitions, self._sites = definitions, sites
         self._in_coroutines: set[int] = set()
+        self._in_task_runners: set[int] = set()
         self._stacks: dict[bytes, HashedStack] = {}
 
     def stack(self, payload: bytes) -> HashedStack:
@@ -62,14 +66,29 @@ class SymbolTable(dict[int, Frame | None]):
             if len(self._stacks) >= _MAX_CACHED_STACKS:
                 self._stacks.clear()
             locations = memoryview(payload).cast("Q").tolist()
-            is_linked = bool(locations) and locations[-1] > _SITE_MARKER
-            awaiting = self._sites.get(locations.pop() - _SITE_MARKER, ()) if is_linked else ()
+            is_linked = bool(locations) and locations[-1] >> 32 >= _THREAD_MARKER
+            marker, site = divmod(locations.pop(), 1 << 32) if is_linked else (0, 0)
             frames = list(map(self.__getitem__, locations))
             if frames and frames[0] is None:
                 frames[0] = self._frame(locations[0])
+            if (awaiting := self._sites.get(site, ())) and marker == _THREAD_MARKER:
+                awaiting = (WORKER_THREAD, *awaiting)
+            elif awaiting and marker == _TASK_MARKER:
+                depth = self._task_depth(locations)
+                frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth else (frames, ())
             stack = self._stacks[payload] = HashedStack(cut((*filter(None, frames), *awaiting)))
-            stack.is_in_coroutine = is_linked or not self._in_coroutines.isdisjoint(locations)
+            stack.is_in_coroutine = marker == _SITE_MARKER or not self._in_coroutines.isdisjoint(locations)
         return stack
+
+    def _task_depth(self, locations: list[int]) -> int:
+        """Return the number of frames that belong to the running task. It is 0 for a callback in a task's context."""
+        depth = 0
+        for index, location in enumerate(locations):
+            if location in self._in_task_runners:
+                break
+            if location in self._in_coroutines:
+                depth = index + 1
+        return depth
 
     def __missing__(self, location: int) -> Frame | None:
         frame = self._frame(location)
@@ -83,6 +102,8 @@ class SymbolTable(dict[int, Frame | None]):
         frame = _frame_at(code.name, code.file, code.line_table, code.first_line, offset)
         if code.flags & _CO_COROUTINE:
             self._in_coroutines.add(location)
+        elif code.name in _TASK_RUNNERS:
+            self._in_task_runners.add(location)
         if code.template and (template := self._definitions[code.template])[1] == code.file:
             return frame_in(template[0], frame[2])
         return frame

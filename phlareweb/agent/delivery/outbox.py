@@ -11,6 +11,7 @@ from functools import partial
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
 from phlareweb.agent.delivery.cgroups import MemoryCgroup
+from phlareweb.agent.delivery.distributions import PackageInventories
 from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
@@ -58,7 +59,7 @@ class Outbox:
 
     def __init__(self, processes: ProcessTable, reporter: Reporter) -> None:
         self._processes, self._reporter = processes, reporter
-        self._sources = SourceReader()
+        self._sources, self._packages = SourceReader(), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
         self._next_read = 0.0
@@ -67,7 +68,11 @@ class Outbox:
     def add(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
         """Add profiles to the next upload. Gauges must contain the sampled heap only."""
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
-        profiles = [profile for profile in profiles if not profile.schema.is_gauge]
+        for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
+            self._packages.add(process, imports)
+        profiles = [
+            profile for profile in profiles if not (profile.schema.is_gauge or profile.schema == schemas.IMPORTS)
+        ]
         if any(profile.schema == schemas.CALLS for profile in profiles):
             process.note_calls()
         if process.run is not None:
@@ -205,7 +210,8 @@ class Outbox:
             by_process[labels].append((profile, system_names))
         for labels, profiles in by_process.items():
             sender, encoded = window.senders[labels].message, []
-            for profile, system_names in profiles:
+            packages = self._packages.take(window.senders[labels], profiles[0][0], time.monotonic())
+            for profile, system_names in [*profiles, *((profile, {}) for profile in packages)]:
                 all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
             yield encode_push_request(encoded)

@@ -171,7 +171,7 @@ def read_source(request: SourceRequest, path: str) -> SourceFile | None:
     if not (os.path.isabs(path) and path.endswith((".py", *_TEMPLATE_SUFFIXES))):
         return None
     try:
-        with _file_permissions_of(request.uid, request.gid):
+        with file_permissions_of(request.uid, request.gid):
             status = os.stat(path)
             if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_FILE_BYTES:
                 return None
@@ -184,7 +184,7 @@ def read_source(request: SourceRequest, path: str) -> SourceFile | None:
 
 
 @contextmanager
-def _file_permissions_of(uid: int, gid: int) -> Iterator[None]:
+def file_permissions_of(uid: int, gid: int) -> Iterator[None]:
     """Make this thread access files as the given user. Raises PermissionError if that is not possible.
 
     If a server starts as root, its uploader also serves the server's unprivileged workers. The uploader must not

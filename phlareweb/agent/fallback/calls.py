@@ -156,14 +156,14 @@ class CallCounter:
 
     def call_site(self) -> object:
         """See :attr:`Recorder.call_site`."""
-        return self._stack(sys._getframe(1).f_back) if self.is_counting else None
+        return self.cached_stack(sys._getframe(1).f_back) if self.is_counting else None
 
     def count_query(self, start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None:
         """See :attr:`Recorder.count_query`."""
         if not self.is_counting:
             return
-        duration_ns, stack = now_ns() - start_ns, without_dispatch(self._stack(sys._getframe(1).f_back))
-        if isinstance(callers := self._stack(suspended) if suspended else awaiting.get(), tuple):
+        duration_ns, stack = now_ns() - start_ns, without_dispatch(self.cached_stack(sys._getframe(1).f_back))
+        if isinstance(callers := self.cached_stack(suspended) if suspended else awaiting.get(), tuple):
             stack = cut(stack + callers)
         if statement:
             stack = ((statement, schemas.SQL_FILE, 0), *stack)
@@ -187,7 +187,8 @@ class CallCounter:
                 add_sample(queries, (stack, labels._replace(span=NO_SPAN).pairs), 1, duration_ns)
         return {**totals.take(), schemas.QUERIES: queries}
 
-    def _stack(self, innermost: FrameType | None) -> Stack:
+    def cached_stack(self, innermost: FrameType | None) -> Stack:
+        """Return the stack from a frame of the calling thread outwards."""
         addresses: list[int] = []
         codes, frame = [], innermost
         while frame is not None:

@@ -6,7 +6,8 @@ import _signal  # type: ignore[import-not-found]
 import time
 from _random import Random
 from _thread import get_native_id
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
@@ -22,12 +23,14 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fallback.collector_gate import CollectorGate
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
+from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.threads import ThreadSampler, clock_ns
+from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.recorder import Recorder
-from phlareweb.agent.schemas import add_sample
+from phlareweb.agent.schemas import SampleKey, add_sample
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
 
@@ -70,13 +73,16 @@ class FallbackRecorder(Recorder):
         self._gate, self._reader = CollectorGate(), StackReader()
         self._timer: MainThreadTimer | None = None
         self._pid = 0  #: the process that is being recorded, or 0
+        self._imports: deque[SampleKey] = deque()
         self.begin_call = self._begin_call
 
     def start(self) -> None:
         self._channel.open()
         self._tasks = TaskSampler(self._loops, self._task_names)
-        self._threads = ThreadSampler(self._period_ns, self._reader, self._tasks)
         self._calls = CallCounter(self._note_labels)
+        links = PythonLinks(self._calls.cached_stack)
+        self._threads = ThreadSampler(self._period_ns, self._reader, self._tasks, links)
+        self.capture_link, self.run_linked = links.capture, links.run
         self.count_query, self.call_site = self._calls.count_query, self._calls.call_site
         self._loops.restart(self._tasks)
         self._lock, self._stop_request, self._thread_ended = (unpatched("_thread", "allocate_lock")() for _ in range(3))
@@ -102,6 +108,10 @@ class FallbackRecorder(Recorder):
     def add_thread(self, name: str) -> None:
         if self.ensure_thread():
             self._threads.register(name)
+
+    def add_imports(self, modules: Iterable[str], /) -> None:
+        if self.ensure_thread() and (sample := import_sample(modules)):
+            self._imports.append(sample)
 
     def ensure_thread(self) -> bool:
         return self._pid == getpid()  # a thread is registered when its labels change
@@ -183,6 +193,7 @@ class FallbackRecorder(Recorder):
         collected[schemas.CPU._replace(period=self._period_ns)] = cpu
         for key, values in self._tasks.take().items():
             add_sample(wall, key, *values)
+        collected[schemas.IMPORTS] = {self._imports.popleft(): [1] for _ in range(len(self._imports))}
         if self._config.memory:  # the uploader adds the resident memory
             collected |= {schemas.IN_USE: {}, schemas.PEAK: {}}
         return [

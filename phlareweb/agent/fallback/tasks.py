@@ -14,6 +14,7 @@ from typing import Any
 from phlareweb.agent.delivery.profiles import Samples, Stack
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED
+from phlareweb.agent.fallback.links import linked_task_stack
 from phlareweb.agent.labels import without_numbers
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.schemas import add_sample
@@ -81,8 +82,9 @@ class TaskSampler:
             tasks, step = self._subset(list(self._loops.asyncio.tasks.all_tasks()))
             by_call: defaultdict[object, list[tuple[int, Stack, WorkLabels]]] = defaultdict(list)
             for task in tasks:
-                labels = work_labels(_context_of(task))
+                labels = work_labels(context := _context_of(task))
                 stack = cut([frame_of(frame) for frame in _awaiting_frames(task.get_coro())][::-1])
+                stack = linked_task_stack(stack, context, labels.call)
                 if not labels.call and (labels.block.is_task_name or not labels.block.pairs):
                     labels = WorkLabels((("task", without_numbers(task.get_name())),), span=labels.span)
                 # A call counts once: for its worker thread if it has one, or else for the tasks that the others await.

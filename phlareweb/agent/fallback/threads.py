@@ -18,6 +18,7 @@ from phlareweb.agent.delivery.profiles import Frame, Samples, Stack
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.cpu_ledger import Account, CpuLedger, Evidence
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
+from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.wait_channel import is_sleeping
 from phlareweb.agent.labels import without_numbers
@@ -52,8 +53,8 @@ class _Thread:
 class ThreadSampler:
     """The threads of one process. :meth:`sample` and :meth:`take` must not run concurrently."""
 
-    def __init__(self, period_ns: int, reader: StackReader, tasks: TaskSampler) -> None:
-        self._period_ns, self._reader, self._tasks = period_ns, reader, tasks
+    def __init__(self, period_ns: int, reader: StackReader, tasks: TaskSampler, links: PythonLinks) -> None:
+        self._period_ns, self._reader, self._tasks, self._links = period_ns, reader, tasks, links
         self._get_ident = unpatched("_thread", "get_ident")
         self._cpu = CpuLedger()
         self._wall: list[tuple[Stack, WorkLabels, list[int]]] = []
@@ -90,6 +91,8 @@ class ThreadSampler:
         for native_id, thread, cpu_ns in moved:
             account, labels = self._book(thread, cpu_ns, is_timed=native_id == timed_thread)
             used_ns, position = cpu_ns - thread.seen_ns, positions.get(thread.ident)
+            if position:
+                position = position._replace(stack=self._links.of_thread(position.stack, native_id, labels.call))
             thread.seen_ns, thread.wall = cpu_ns, [elapsed_ns, 1]
             self._wall.append((position.stack if position else (schemas.NO_PYTHON_FRAME,), labels, thread.wall))
             if position and labels.call:

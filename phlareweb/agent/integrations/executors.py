@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import sys
-from functools import partial, wraps
+from functools import wraps
 from typing import Any
 
 from phlareweb.agent.calls import running_call
 from phlareweb.agent.profiler import ProcessProfiler
 
 
-def _hook_futures(_profiler: ProcessProfiler, module: Any) -> None:
+def _hook_futures(profiler: ProcessProfiler, module: Any) -> None:
     """Hook the pool that ``run_in_executor``, ``asyncio.to_thread`` and ``sync_to_async`` also use."""
     original = module.ThreadPoolExecutor.submit
 
@@ -19,20 +19,20 @@ def _hook_futures(_profiler: ProcessProfiler, module: Any) -> None:
         if (call := running_call()) is not None:
             # This subclass pickles the function.
             isolated = getattr(sys.modules.get("concurrent.futures.interpreter"), "InterpreterPoolExecutor", ())
-            fn = fn if isinstance(executor, isolated) else partial(call.run, fn)
+            fn = fn if isinstance(executor, isolated) else profiler.links.job(call, fn)
         return original(executor, fn, *arguments, **keywords)
 
     module.ThreadPoolExecutor.submit = submit
 
 
-def _hook_anyio(_profiler: ProcessProfiler, module: Any) -> None:
+def _hook_anyio(profiler: ProcessProfiler, module: Any) -> None:
     """Hook the pool in which Starlette and FastAPI run synchronous endpoints, dependencies and streams."""
     original = module.run_sync
 
     @wraps(original)
     async def run_sync(func: Any, *arguments: Any, **keywords: Any) -> Any:
         call = running_call()
-        return await original(func if call is None else partial(call.run, func), *arguments, **keywords)
+        return await original(func if call is None else profiler.links.job(call, func), *arguments, **keywords)
 
     module.run_sync = run_sync
 

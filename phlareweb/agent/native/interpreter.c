@@ -11,7 +11,7 @@ enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 8 };
 
 struct layout layout;
 struct python_api python;
-struct variable labels_variable, span_variable, call_variable;
+struct variable labels_variable, span_variable, call_variable, link_variable;
 PyInterpreterState *profiled_interpreter;
 _Atomic(PyThreadState *) collecting_state;
 
@@ -188,7 +188,7 @@ static bool find_api(void) {
            (layout.thread_status >= 0 || FIND(gil_holder, "_PyThreadState_UncheckedGet"));
 }
 
-bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call) {
+bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call, PyObject *link) {
     layout = *offsets;
     if (!find_api()) return errno = ENOSYS, false;
     locate_runtime();
@@ -196,6 +196,7 @@ bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *
     labels_variable = variable_of(labels);
     span_variable = variable_of(span);
     call_variable = variable_of(call);
+    link_variable = variable_of(link);
     PyObject *empty = PyObject_CallNoArgs((PyObject *)python.context_type);
     if (!empty) return errno = ENOMEM, false;
     bitmap_node_type = read_word(read_word(read_word((uintptr_t)empty + CONTEXT_VARIABLES) + HAMT_ROOT) + OBJECT_TYPE);

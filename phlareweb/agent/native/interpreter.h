@@ -26,7 +26,7 @@ extern struct python_api {
     void (*delete_current_thread)(void);
 } python;
 
-extern struct variable { PyObject *key; uint32_t hash; } labels_variable, span_variable, call_variable;
+extern struct variable { PyObject *key; uint32_t hash; } labels_variable, span_variable, call_variable, link_variable;
 extern PyInterpreterState *profiled_interpreter;
 extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
 
@@ -46,7 +46,7 @@ static inline int32_t int_at(const void *structure, int offset) {
 static inline uintptr_t reference_at(const void *frame, int offset) { return word_at(frame, offset) & ~(uintptr_t)3; }
 
 /* The following need the GIL. */
-bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call);
+bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call, PyObject *link);
 bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
 /* Another interpreter has its own GIL and objects. */
 static inline bool is_in_profiled_interpreter(void) { return PyInterpreterState_Get() == profiled_interpreter; }

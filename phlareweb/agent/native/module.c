@@ -52,18 +52,18 @@ static PyObject *none_or_os_error(bool succeeded) {
 FUNCTION(open) {
     static bool has_fork_handler;
     struct layout l = {0};
-    PyObject *labels, *span, *call;
-    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+    PyObject *labels, *span, *call, *link;
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OOOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
                           &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
-                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call))
+                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call, &link))
         return NULL;
     if (is_recording || (profiled_interpreter && !is_in_profiled_interpreter()))
         return PyErr_Format(PyExc_OSError, "another interpreter of this process uses it");
     system_reset();
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
     return none_or_os_error(has_fork_handler && definitions_open() && stacks_open() &&
-                            threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call));
+                            threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call, link));
 }
 
 FUNCTION(measure_layout) {
@@ -190,6 +190,16 @@ FUNCTION(name_thread) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(log_imports) {
+    char *sample;
+    Py_ssize_t size;
+    if (PyBytes_AsStringAndSize(arguments, &sample, &size) < 0) return NULL;
+    log_lock();
+    log_bytes(EVENT_IMPORTS, 0, sample, (size_t)size);
+    log_unlock();
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(begin_call) {
     if (reattach_if_abandoned(NULL) < 0 || (!is_recording && !call_back(ensure_started))) return NULL;
     return begin_call(arguments);
@@ -203,6 +213,12 @@ static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *ar
 }
 
 FUNCTION(call_site) { return PyLong_FromUnsignedLong(calling_site()); }
+
+FUNCTION(capture_link) { return capture_link(); }
+
+static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments, PyObject *keywords) {
+    return run_linked(arguments, keywords);
+}
 
 FUNCTION(link_stacks) {
     if (!is_recording) return Py_NewRef(Py_None);
@@ -330,9 +346,12 @@ static PyMethodDef methods[] = {
     METHOD(count_threads, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
     METHOD(name_thread, METH_VARARGS),
+    METHOD(log_imports, METH_O),
     METHOD(begin_call, METH_O),
     METHOD(count_query, METH_FASTCALL),
     METHOD(call_site, METH_NOARGS),
+    METHOD(capture_link, METH_NOARGS),
+    METHOD(run_linked, METH_VARARGS | METH_KEYWORDS),
     METHOD(link_stacks, METH_O),
     METHOD(begin_task_wait, METH_NOARGS),
     METHOD(end_task_wait, METH_VARARGS),

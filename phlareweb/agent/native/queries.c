@@ -61,13 +61,23 @@ static void evict_sites(void) {
     PyDict_Clear(pinned_code);
 }
 
-static uint32_t site_of(const char *frame) {
-    uint64_t fingerprint = fingerprint_of(frame), slot = fingerprint % SITE_SLOTS;
+static struct stack_link own_link(void) {
+    PyThreadState *state = PyThreadState_Get();
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    struct stack_link link = peek_link(state, peek_context(state));
+    log_unlock();
+    return link;
+}
+
+static uint32_t site_of(const char *frame, struct stack_link link) {
+    uint64_t fingerprint = fingerprint_of(frame) + 2 * (uint64_t)link.site + link.is_task, slot = fingerprint % SITE_SLOTS;
     while (sites[slot].id && sites[slot].fingerprint != fingerprint) slot = (slot + 1) % SITE_SLOTS;
     if (sites[slot].id) return sites[slot].id;
     pin_code(frame);
     log_lock();
     begin_stack(READ_DIRECTLY);
+    add_link(link);
     struct event *event = add_frames_from((uintptr_t)frame) ? end_stack(EVENT_SITE, 0, 0) : NULL;
     if (event) {
         event->reference = ++last_id;
@@ -78,15 +88,20 @@ static uint32_t site_of(const char *frame) {
     return sites[slot].id;
 }
 
+static uint32_t site_of_caller(struct stack_link link) {
+    const char *frame = own_frame();
+    return frame ? site_of(caller_of(frame), link) : 0;
+}
+
 uint32_t calling_site(void) {
     if (!is_recording) return 0;
     evict_sites();
-    const char *frame = own_frame();
-    return frame ? site_of(caller_of(frame)) : 0;
+    return site_of_caller(own_link());
 }
 
 static uint32_t awaiting_site(PyObject *suspended) {
-    if (Py_TYPE(suspended) == python.frame_type) return site_of((const char *)word_at(suspended, FRAME_OBJECT_FRAME));
+    if (Py_TYPE(suspended) == python.frame_type)
+        return site_of((const char *)word_at(suspended, FRAME_OBJECT_FRAME), own_link());
     PyObject *value = NULL;
     python.get_variable(awaiting_variable, NULL, &value);
     uint32_t site = value && PyLong_CheckExact(value) ? (uint32_t)PyLong_AsUnsignedLongMask(value) : 0;
@@ -99,7 +114,8 @@ bool count_query(int64_t start_ns, PyObject *statement, PyObject *suspended) {
     int64_t duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
     uint32_t text = 0;
     if (statement != Py_None && !look_up_id(statement_ids, statement, &text)) return false;
-    uint64_t site = calling_site(), callers = awaiting_site(suspended);
+    evict_sites();
+    uint64_t callers = awaiting_site(suspended), site = site_of_caller(callers ? (struct stack_link){0} : own_link());
     log_lock();
     text = log_definition(text);
     begin_stack(READ_DIRECTLY);

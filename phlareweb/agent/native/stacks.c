@@ -3,7 +3,7 @@
  * A code object may be freed before the uploader decodes the log, so its names and line table are copied into the log
  * when it is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction. With
  * the id 0, the other half is the definition of a template's line, or 0 for the frames that were cut from a deep stack.
- * With the id SITE_MARKER, it is the site in which a greenlet's stack continues.
+ * With the id SITE_MARKER, TASK_MARKER or THREAD_MARKER, it is the site in which the stack continues.
  */
 #include "stacks.h"
 
@@ -21,8 +21,11 @@ enum { FUNCTION_SLOTS = 1 << 13, INTERVALS_PER_RESET = 60 };
  * unlikely to be freed, so its code object is read only once per interval. */
 enum { LONG_LIVED_INTERVALS = 2 };
 
-#define SITE_MARKER UINT32_MAX /* as in `decoding/symbols.py` */
-enum { LINK_BITS = 8 };
+/* As in `decoding/symbols.py`. */
+#define SITE_MARKER UINT32_MAX
+#define TASK_MARKER (UINT32_MAX - 1)
+#define THREAD_MARKER (UINT32_MAX - 2)
+enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
 
 struct function {
     uintptr_t code;
@@ -39,13 +42,15 @@ static struct function *functions;
 static uint32_t function_count, intervals;
 /* By the context that a running greenlet shares with its parent. After a collision, one greenlet has no callers. */
 static struct link { uintptr_t context, parent_frame; uint32_t site, generation; } links[1 << LINK_BITS];
+/* By thread state. After a collision, one job has no callers. */
+static struct stack_link thread_links[1 << THREAD_LINK_BITS];
 
 /* Scratch space, protected by the lock: a signal handler may run on a small stack. */
 static struct frame { uintptr_t code, instruction; uint32_t template_line; bool is_generator; } frames[MAX_FRAMES];
 static int depth; /* of the stack. The last ROOT_FRAMES entries of `frames` are a ring of the outermost frames. */
 static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
-static uint32_t linked_site;
+static struct stack_link callers;
 static uint64_t locations[MAX_FRAMES + 1];
 
 void add_renderer(PyObject *code) {
@@ -72,10 +77,10 @@ void begin_stack(enum access access) {
     if (function_count > FUNCTION_SLOTS / 2) stacks_reset();
     begin_peeking(access);
     depth = 0;
-    linked_site = 0;
+    callers.site = 0;
 }
 
-void add_site(uint32_t site) { linked_site = site; }
+void add_link(struct stack_link link) { callers = link; }
 
 void add_frame(const char *frame) {
     *frame_at(depth++) = (struct frame){
@@ -198,7 +203,8 @@ static int resolve_frames(void) {
         uint32_t line = log_definition(frame->template_line);
         locations[resolved++] = line ? line : (uint64_t)function->id << 32 | (uint32_t)Py_MAX(offset, 0);
     }
-    if (linked_site) locations[resolved++] = (uint64_t)SITE_MARKER << 32 | linked_site;
+    uint64_t marker = !callers.depth ? SITE_MARKER : callers.is_task ? TASK_MARKER : THREAD_MARKER;
+    if (callers.site) locations[resolved++] = marker << 32 | callers.site;
     return resolved;
 }
 
@@ -241,12 +247,34 @@ void link_stacks(uint32_t site) {
     links[hash_bits(context, LINK_BITS)] = (struct link){context, (uintptr_t)own_frame(), site, log_generation};
 }
 
+struct stack_link swap_thread_link(PyThreadState *state, struct stack_link link) {
+    struct stack_link *slot = &thread_links[hash_bits((uintptr_t)state, THREAD_LINK_BITS)], previous = {0};
+    if (slot->state == state) previous = *slot;
+    link.state = state;
+    if (link.site || previous.site) *slot = link;
+    return previous;
+}
+
+struct stack_link peek_link(PyThreadState *state, uintptr_t context) {
+    struct stack_link of_task = {0}, of_thread = thread_links[hash_bits((uintptr_t)state, THREAD_LINK_BITS)];
+    char bytes[BYTES_DATA + sizeof of_task];
+    if (peek(peek_variable(context, link_variable), bytes, sizeof bytes) &&
+        word_at(bytes, OBJECT_TYPE) == (uintptr_t)&PyBytes_Type && word_at(bytes, OBJECT_SIZE) == sizeof of_task)
+        memcpy(&of_task, bytes + BYTES_DATA, sizeof of_task);
+    /* A pool's job may run in a copy of a task's context, or run an event loop itself. The deeper link is newer. */
+    if (state && of_task.state != state) of_task = (struct stack_link){0};
+    struct stack_link link = of_thread.state == state && of_thread.depth > of_task.depth ? of_thread : of_task;
+    return link.site && link.call == peek_call(context).identity.id ? link : (struct stack_link){0};
+}
+
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {
     begin_stack(access);
     uintptr_t frame = peek_innermost_frame(state), context = peek_context(state);
     const struct link *link = &links[hash_bits(context, LINK_BITS)];
     if (link->context == context && link->generation == log_generation && link->parent_frame != frame)
-        linked_site = link->site;
+        callers = (struct stack_link){.site = link->site};
+    else
+        callers = peek_link(state, context);
     return add_frames_from(frame) ? end_stack(kind, thread, context) : NULL;
 }
 

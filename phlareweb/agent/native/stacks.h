@@ -17,6 +17,15 @@ struct call_head {
 };
 extern PyTypeObject *call_type;
 
+/* The stack that started a child task or a pool's job, see `stack_links.py`. Python holds it as a `bytes` object. */
+struct stack_link {
+    uint64_t call;
+    PyThreadState *state; /* of the thread to which it applies; only compared */
+    uint32_t site;        /* 0: no link */
+    uint16_t depth;       /* the number of links in the whole stack */
+    uint16_t is_task;     /* the site replaces the frames of the event loop */
+};
+
 bool stacks_open(void);
 void add_renderer(PyObject *code);             /* see `template_frames.py`; needs the GIL */
 uint32_t template_line_of(const char *frame); /* the definition of the node that a frame renders, or 0 */
@@ -27,6 +36,10 @@ void stacks_expire(void);
 void forget_function(uintptr_t code);
 /* The running function switches to a greenlet, whose stacks continue in `site`. 0 ends that. Needs the GIL. */
 void link_stacks(uint32_t site);
+/* Sets the link of the thread with this state, and returns the previous one. */
+struct stack_link swap_thread_link(PyThreadState *state, struct stack_link link);
+/* Returns the link of a thread's running code or, if `state` is NULL, of a suspended task. Needs `begin_peeking`. */
+struct stack_link peek_link(PyThreadState *state, uintptr_t context);
 /* Appends an event with the stack, labels, call and span of `state`, which may be NULL or belong to another thread.
  * Returns NULL if the stack is inconsistent or the log is full. */
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access);
@@ -35,7 +48,7 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
 void begin_stack(enum access access);
 void add_frame(const char *frame);      /* the caller of the frame that was added last */
 bool add_frames_from(uintptr_t frame); /* with all its callers */
-void add_site(uint32_t site);          /* the callers of the outermost frame; 0 for none */
+void add_link(struct stack_link link); /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 
 struct call_head peek_call(uintptr_t context); /* zeros if no call is running */

@@ -1,4 +1,4 @@
-/* Wall-clock samples of suspended asyncio tasks and greenlets, which are in no thread's stack.
+/* Wall-clock samples of suspended asyncio tasks and greenlets, which are in no thread's stack, and their links.
  *
  * Their thread takes the GIL, so that the objects stand still. It only follows existing references: it creates no
  * object, frees none and runs no Python code. It therefore cannot trigger a garbage collection or call a mock.
@@ -14,6 +14,7 @@
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define MAX_BUSY_CALLS 512
+#define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
 
 struct hidden_thread task_thread;
@@ -167,7 +168,8 @@ static void sample_task(PyObject *task) {
     log_lock();
     begin_stack(READ_DIRECTLY);
     while (depth--) add_frame(chain[depth]);
-    add_site(waiting_site(fields.context));
+    struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
+    add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
     log_unlock();
 }
@@ -296,6 +298,39 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
     while (!has_state) nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
     Py_END_ALLOW_THREADS
     return true;
+}
+
+PyObject *capture_link(void) {
+    PyThreadState *state = PyThreadState_Get();
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    uintptr_t context = peek_context(state);
+    struct stack_link link = {peek_call(context).identity.id, state, 0, peek_link(state, context).depth + 1, true};
+    log_unlock();
+    if (link.call && link.depth <= MAX_LINK_DEPTH) link.site = calling_site();
+    return link.site ? PyBytes_FromStringAndSize((const char *)&link, sizeof link) : Py_NewRef(Py_None);
+}
+
+PyObject *run_linked(PyObject *arguments, PyObject *keywords) {
+    PyObject *bytes = PyTuple_GetItem(arguments, 0), *function = bytes ? PyTuple_GetItem(arguments, 1) : NULL;
+    PyObject *rest = function ? PyTuple_GetSlice(arguments, 2, PY_SSIZE_T_MAX) : NULL;
+    if (!rest) return NULL;
+    PyThreadState *state = PyThreadState_Get();
+    struct stack_link link = {0};
+    if (PyBytes_CheckExact(bytes) && PyBytes_Size(bytes) == sizeof link)
+        memcpy(&link, PyBytes_AsString(bytes), sizeof link);
+    /* Under gevent, a pool's workers are greenlets of the same thread, which must not all get one link. */
+    bool is_linked = link.site && link.state != state;
+    link.is_task = false;
+    log_lock();
+    if (is_linked) link = swap_thread_link(state, link);
+    log_unlock();
+    PyObject *result = PyObject_Call(function, rest, keywords);
+    log_lock();
+    if (is_linked) swap_thread_link(state, link);
+    log_unlock();
+    Py_DECREF(rest);
+    return result;
 }
 
 struct task_wait begin_task_wait(void) {

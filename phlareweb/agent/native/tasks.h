@@ -7,6 +7,9 @@ extern struct hidden_thread task_thread;
 /* Both need the GIL. `_native.pyi` documents the arguments. */
 bool watch_tasks(int64_t period_ns, PyObject *task_type, PyObject *task_set, PyObject *greenlet_set);
 bool hook_task_names(PyObject *task_type, PyObject *on_rename);
+/* Both need the GIL, and implement the functions of `_native.pyi` with the same names. */
+PyObject *capture_link(void);
+PyObject *run_linked(PyObject *arguments, PyObject *keywords);
 /* Both change the calling thread's `task_wait`, and return the previous one. */
 struct task_wait begin_task_wait(void);
 struct task_wait swap_task_wait(struct task_wait wait);

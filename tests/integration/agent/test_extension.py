@@ -15,9 +15,10 @@ import psutil
 import pytest
 
 from phlareweb.agent.schemas import MAX_FRAMES
-from tests.integration.agent.programs import nested_loops
+from tests.integration.agent.programs import linked_stacks, nested_loops
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.integration.agent.test_interpreters import interpreter
+from tests.integration.agent.test_stack_links import assert_linked
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]
@@ -66,6 +67,12 @@ def test_counts_are_exact_despite_forks_thread_churn_generated_code_and_exits(
 
     wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, 60, "the counts arrive")
     assert (receiver.total("calls"), receiver.total("queries")) == (calls, queries)
+
+
+def test_work_in_an_eager_task_has_its_parent_once(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("linked_stacks.py", "computes", "asyncio", python="3.14")
+
+    assert_linked(receiver, "cpu", linked_stacks.COMPUTING)
 
 
 def test_a_cut_stack_has_a_marker_and_its_root(receiver: ProfileReceiver, profile: Profile) -> None:

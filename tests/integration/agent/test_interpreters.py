@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.agent.programs import awaited_tasks
+from tests.integration.agent.programs import awaited_tasks, linked_stacks
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.integration.agent.test_stack_links import assert_linked
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("interpreters")]
@@ -85,6 +86,16 @@ def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
 
     for name, (_, work) in awaited_tasks.CALLS.items():
         assert receiver.total("wall", work.__name__, task=name) > 0.8 * receiver.total("wall", task=name), name
+
+
+@pytest.mark.parametrize("python", ["3.12", "3.15", *FALLBACKS])
+def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(
+    receiver: ProfileReceiver, profile: Profile, python: str
+) -> None:
+    profile(python, "linked_stacks.py", "waits", "asyncio")
+
+    assert_linked(receiver, "wall", linked_stacks.WAITING)
+    assert any(sample.functions[0].startswith("Python 3.") for sample in receiver.select("packages"))
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,15 @@ def test_new_work_is_found(kind):
     assert (found.verdict, [one.function for one in found.findings if one.is_cause]) == ("slower", ["tax"])
 
 
+@pytest.mark.parametrize(("link", "loop"), [("[child task]", "main;Handle._run;"), ("[worker thread]", "")])
+def test_work_that_continues_the_stack_that_started_it_is_no_finding(link, loop):
+    before = steady({**REST, "main;cart": 50, f"{loop}work;render": 5000})
+    after = {**REST, "main;cart": 50, f"main;cart;start;{link};work;render": 5000}
+    assert compare(before, steady(after), 0.02).findings == ()
+    grown = compare(before, steady({**after, f"main;cart;start;{link};work;tax": 1500}), 0.02)
+    assert [one.function for one in grown.findings if one.is_cause] == ["tax"]
+
+
 def test_greenlets_keep_their_callers_if_both_sides_have_them():
     before = {**CURRENT, "Session.execute": 10}
     found = compare(steady(before), steady({**before, "main;cart;greenlet_spawn;Session.execute": 6000}), 0.02)

@@ -1,0 +1,56 @@
+"""Continues the stacks of a call's child tasks and pool jobs in the stack that started them.
+
+A *link* is a recorder's reference to that stack. It applies only while its call is the innermost running one, so a task
+that outlives its request, or that begins a call of its own, has its own stack again.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial, wraps
+from typing import Any
+
+from phlareweb.agent.calls import Call, running_call
+
+#: Links are nested at most this deeply, or tasks that start their successors would have endless stacks.
+#: ``native/tasks.c`` has the same value.
+MAX_LINK_DEPTH = 8
+#: The function in which an eager task starts, on top of its parent's frames.
+TASK_STARTER = "StackLinks.hook_loop.<locals>.create_linked_task"
+
+#: The link of the current asyncio task.
+task_link: ContextVar[object] = ContextVar("phlare_task_link", default=None)
+
+
+class StackLinks:
+    """The hooks that create links. They do nothing until a recorder has started."""
+
+    def __init__(self) -> None:
+        #: See the attributes of ``Recorder`` with the same names.
+        self.capture_link: Callable[[], object] = lambda: None
+        self.run_linked: Callable[..., Any] = lambda _link, function, /: function()
+
+    def hook_loop(self, loop_class: Any) -> None:
+        """Wrap the method that ``gather``, ``TaskGroup``, ``wait_for`` and AnyIO all use to start a task."""
+        create_task, current_task = loop_class.create_task, sys.modules["asyncio"].current_task
+
+        @wraps(create_task)
+        def create_linked_task(loop: Any, /, *arguments: Any, **keywords: Any) -> Any:
+            if running_call() is None:
+                return create_task(loop, *arguments, **keywords)
+            # A task that no task starts, as in `asyncio.run` or `async_to_sync`, continues the thread that waits.
+            link = None if current_task(loop) is None else self.capture_link() or task_link.get()
+            token = task_link.set(link)
+            try:
+                return create_task(loop, *arguments, **keywords)
+            finally:
+                task_link.reset(token)
+
+        loop_class.create_task = create_linked_task
+
+    def job(self, call: Call, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return ``function`` as a part of ``call``, for another thread to run on behalf of the current stack."""
+        link = self.capture_link()
+        return partial(call.run, function) if link is None else partial(self.run_linked, link, call.run, function)
