@@ -75,18 +75,20 @@ class Explanation:
 
     @property
     def added_by_change(self) -> float | None:
-        """The cost that the largest change added at equal load, as a share of the new total.
+        """The cost that all changes together added at equal load, as a share of the new total.
 
-        The value is None if there is no such change: no function was identified as a cause, and the CPU time per call
-        did not change for any route or task.
+        The value is None if no function was identified as a cause, and the CPU time per call did not change for any
+        route or task. It is also None instead of a saving if more calls fail, because failing early is cheap.
         """
-        if handler := next((one for one in self.found.handlers or () if Measure.CPU in one.sizes), None):
-            return (
-                (handler.right.mean(Measure.CPU) - handler.left.mean(Measure.CPU))
-                * handler.right.calls
-                / self.found.right.total
-            )
-        return next((self.added_share(one) for one in self.functions if one.is_cause), None)
+        handlers, total = self.found.handlers or (), self.found.right.total
+        # The entry for the whole service has only the handlers without a change of their own.
+        shares = [
+            (change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)) * change.right.calls / total
+            for change in handlers
+            if Measure.CPU in change.sizes
+        ] or [self.added_share(function) for function in self.functions if function.is_cause]
+        is_failing = any(change.signs.get(Measure.FAILURES) == 1 for change in handlers)
+        return None if not shares or (is_failing and sum(shares) < 0) else sum(shares)
 
 
 def _odds(share: float) -> float:

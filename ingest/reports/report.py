@@ -53,7 +53,7 @@ class Event:
 
     @property
     def added_cores(self) -> float | None:
-        """The CPU usage in cores that the largest change added at equal load, or None if no cause was identified."""
+        """The CPU usage in cores that the changes added at equal load, or None if no cause was identified."""
         share = self.explanation.added_by_change
         return None if share is None else self.of.cores * share
 
