@@ -63,7 +63,8 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
     show_default=True,
     help=(
         "Fail if a route, task or function changes by this many percentage points of the service's CPU time, duration "
-        "or queries, or of its own calls that fail: +2pp for an increase, -2pp for a decrease, 2pp for either."
+        "or queries, or of its own calls that fail, or if a process's memory changes by this percentage: +2pp for an "
+        "increase, -2pp for a decrease, 2pp for either."
     ),
 )
 @click.option(

@@ -29,7 +29,7 @@ class Limit:
     points: float  #: percentage points
 
     def exceeded(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """Return the routes, tasks and functions that exceed the threshold.
+        """Return the routes, tasks, functions and the process's memory that exceed the threshold.
 
         Only significant changes count, and the effect of a change in load is removed before the comparison with the
         threshold.
@@ -40,6 +40,7 @@ class Limit:
         if result["verdict"] == "faster":  # the shares of all other functions have grown
             sides.discard(1)
         changes = [*result.get("handlers", ()), *(one for one in result["findings"] if one["is_certain"])]
+        changes += [result["memory"]] if result.get("memory") else []
         return [one for one in changes if any(side * _code_points(one) >= self.points for side in sides)]
 
     def __str__(self) -> str:
@@ -48,7 +49,7 @@ class Limit:
 
 def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     """Return the summary, followed by tables of the routes, tasks and functions that changed."""
-    lines = [printable(text) for text in (*_summary(result), *_remarks(result)) if text]
+    lines = [printable(text) for text in (*_summary(result), result.get("upgrade_sentence"), *_remarks(result)) if text]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
         per_call = [[*_costs(one), _title(one) or _ALL] for one in handlers]
         lines += ["", table([*_PER_CALL, "route or task"], per_call, right=(0, 1, 2, 3, 4))]
@@ -68,7 +69,7 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     first, *others = result.get("lines") or [result["sentence"]]
     lead = f"{_LOAD} " if result["verdict"] == "load" else ""
     lines = [f"{mark} {lead}{_marked_sentence(first, result)}"]
-    for text in others:
+    for text in filter(None, (*others, result.get("upgrade_sentence"))):
         lines += ["", _code(text)]
     for text in _remarks(result):
         lines += ["", _code(text) if result.get("not_compared") else printable(text)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
@@ -37,13 +37,15 @@ from ingest.profiles.incidents import is_killed
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.stacks.weighted_stacks import WeightedStacks
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.releases.analysis.attribution import with_growth
 from ingest.releases.analysis.call_changes import CallComparison
 from ingest.releases.analysis.call_side import CallSide, merged
-from ingest.releases.analysis.code_lines import PathValues, compared_values
+from ingest.releases.analysis.code_lines import PathValues, compared_stacks, path_values
 from ingest.releases.analysis.counted import HandlerCpu
 from ingest.releases.analysis.killed_calls import with_killed_calls
 from ingest.releases.analysis.mixtures import without_mix_changes
@@ -52,6 +54,7 @@ from ingest.releases.analysis.per_call import Proposal, propose_changes
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.script_runs import Runs, with_runs
 from ingest.releases.analysis.tracing import confirmed, with_causes, with_new_work
+from ingest.releases.analysis.upgrades import Upgrade
 
 
 class CallComparer:
@@ -84,18 +87,22 @@ class CallComparer:
         }
         self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
 
-    def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
-        """Judge each route and task."""
+    def compare(
+        self, smallest_change: float, upgrades: Callable[[], Sequence[Upgrade]] = tuple, finds_causes: bool = True
+    ) -> CallComparison:
+        """Judge each route and task. ``upgrades`` is called only if a library grew."""
         left, right = self._sides
         proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         proposal = self._with_killed_calls(self._with_runs(proposal))
-        read = cache(self._stacks)
-        found = confirmed(with_new_work(proposal, read, self._spread), read)
-        found = without_mix_changes(found, proposal.mixtures, read)
-        return with_causes(found, read) if finds_causes else found
+        stacks = cache(self._stacks)
+        read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
+        comparison = confirmed(with_new_work(proposal, read, self._spread), read)
+        comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
+        follow = partial(with_growth, read=stacks, upgrades=upgrades)
+        return with_causes(comparison, read, follow) if finds_causes else comparison
 
     def handler_cpu(self) -> HandlerCpu | None:
         """Return all CPU time by handler, or None if calls are counted only for the whole service."""
@@ -121,7 +128,8 @@ class CallComparer:
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the CPU stacks that contain a function, on both sides, per call of the service."""
         selections = (_with_function(sel, function) for sel in self._selections)
-        return compared_values(self._merged(selections), (side.calls.sum() for side in self._sides))
+        stacks = compared_stacks(self._merged(selections), (side.calls.sum() for side in self._sides))
+        return list(map(path_values, stacks))
 
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():
@@ -219,12 +227,12 @@ class CallComparer:
         instances = {tuple(pair for pair in line.labels if pair[0] in INSTANCE_LABELS) for line in lines}
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
-    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
+    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
         matchers, is_chosen = self._selecting(handler)
         kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
         selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
         profiles = [self._log.value(self._calls.stacks(sel)) for sel in selections]
-        return compared_values(profiles, (side.calls[is_chosen].sum() for side in self._sides))
+        return compared_stacks(profiles, (side.calls[is_chosen].sum() for side in self._sides))
 
 
 def _by_script(runs: Iterable[ScriptRun]) -> Runs:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Final, Protocol
 
 import numpy as np
@@ -19,10 +19,12 @@ from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.releases.analysis.call_changes import CallComparison
-from ingest.releases.analysis.comparison import Comparison
+from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.counted import with_calls
+from ingest.releases.analysis.upgrades import Upgrade
 from ingest.releases.call_comparer import CallComparer
 from ingest.releases.function_comparer import FunctionComparer
+from ingest.releases.packages import read_upgrades, with_upgrades
 from ingest.time_units import MS_PER_SECOND
 
 #: Profiles that are closer in time than this count as one observation.
@@ -51,27 +53,43 @@ class PerCallComparer:
 
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Return the handlers and functions that changed."""
-        if right.profile_type is None or not right.profile_type.is_cpu_time:
+        if right.profile_type is None:
             return self._functions.compare(left, right, smallest_change)
-        log = QueryLog()
-        sides = [self._narrowed(sel, log) for sel in (left, right)]
+        log, is_cpu_time = QueryLog(), right.profile_type.is_cpu_time
+        sides = [self._narrowed(sel, log) if is_cpu_time else sel for sel in (left, right)]
         by_function = self._functions.compare(sides[0], sides[1], smallest_change)
-        comparison = log.value(by_function)
-        try:
-            calls = self._call_comparer(sides, log)
-            if isinstance(calls, str):
-                comparison = replace(comparison, why_not_per_call=calls)
-            else:
-                comparison = with_calls(comparison, calls.compare(smallest_change), calls, smallest_change)
-        except QueryRejectedError as error:
-            comparison = replace(comparison, why_not_per_call=str(error))
+        if not is_cpu_time and by_function.value.verdict is ComparisonVerdict.UNSURE:
+            narrowed = [self._narrowed(sel, log) for sel in sides]
+            if narrowed != sides:
+                by_function = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
+        comparison, upgrades = log.value(by_function), read_upgrades(self._querier, log, left, right)
+        if is_cpu_time:
+            comparison = self._with_calls(comparison, sides, log, smallest_change, upgrades)
+        comparison = with_upgrades(self._querier, log, comparison, sides[1], upgrades)
         return replace(log.result(comparison), profiles=by_function.profiles)
 
     def compare_calls(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[CallComparison]:
         """Return the same handlers as :meth:`compare`, without comparing functions. Both sides select CPU time."""
         log = QueryLog()
         calls = self._call_comparer([self._narrowed(sel, log) for sel in (left, right)], log)
-        return log.result(CallComparison(None, (), calls) if isinstance(calls, str) else calls.compare(smallest_change))
+        if isinstance(calls, str):
+            return log.result(CallComparison(None, (), calls))
+        return log.result(calls.compare(smallest_change, cache(lambda: read_upgrades(self._querier, log, left, right))))
+
+    def _with_calls(
+        self,
+        comparison: Comparison,
+        sides: Sequence[Selection],
+        log: QueryLog,
+        smallest_change: float,
+        upgrades: Sequence[Upgrade],
+    ) -> Comparison:
+        try:
+            if isinstance(calls := self._call_comparer(sides, log), str):
+                return replace(comparison, why_not_per_call=calls)
+            return with_calls(comparison, calls.compare(smallest_change, lambda: upgrades), calls, smallest_change)
+        except QueryRejectedError as error:
+            return replace(comparison, why_not_per_call=str(error))
 
     def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
         """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -21,11 +21,15 @@ from ingest.profiles.call_types import (
     WALL_TIME,
 )
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
 from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration
 from ingest.service_stats.reader import PageReader
 from ingest.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
+
+_EXEMPLAR_STEPS: Final = 1000
 
 
 class CallBreakdown(NamedTuple):
@@ -50,19 +54,35 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary) -> Ca
     return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries], driver_cpu_ns)
 
 
-def read_exemplars(reader: PageReader, sel: Selection, least_ns: float) -> CallBreakdown:
-    """Split the mean duration of the selected exemplar calls, from the bucket of ``least_ns`` upwards."""
+def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_calls: int | None) -> CallBreakdown:
+    """Split the mean duration of the selected exemplar calls, from the bucket of ``least_ns`` upwards.
+
+    If there are more than ``most_calls``, because many calls last about as long, only the longest count.
+    """
 
     def read(kind: ProfileType) -> StackProfile:
         profile = reader.stacks(sel, kind)
         return replace(profile, node_self=np.where(bucket_bounds(profile.symbols) >= least_ns, profile.node_self, 0))
 
     calls = int(read(SAMPLED_CALLS).node_self.sum())
+    if most_calls is not None and calls > most_calls and (spans := _longest_spans(reader, sel)[:most_calls]):
+        sel = replace(sel, choice=SampleFilter(spans=spans))
+        calls = int(read(SAMPLED_CALLS).node_self.sum())
     if not calls:
         return CallBreakdown(0, [])
     wall = extrapolated(stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls), calls)
     cpu = stack_costs(read(SAMPLED_CPU), CostKind.CPU, calls)
     return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
+
+
+def _longest_spans(reader: PageReader, sel: Selection) -> tuple[int, ...]:
+    """Return the id of the longest exemplar call of each step and process, the longest first."""
+    step_ms = (sel.end_ms - sel.start_ms) // _EXEMPLAR_STEPS + 1
+    # A point covers the step that ends at it.
+    steps = replace(sel, profile_type=SAMPLED_WALL, start_ms=sel.end_ms - (_EXEMPLAR_STEPS - 1) * step_ms)
+    series = reader.querier.select_series(steps, step_ms, PROCESS_LABELS, None, False, ExemplarKind.SPAN)
+    exemplars = (exemplar for line in reader.log.value(series) for exemplar in line.exemplars or () if exemplar)
+    return tuple(exemplar.span for exemplar in sorted(exemplars, key=lambda exemplar: -exemplar.value) if exemplar.span)
 
 
 def read_queries(reader: PageReader, sel: Selection, calls: int = 1) -> tuple[list[StackCost], list[StackCost]]:

@@ -7,17 +7,23 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 from functools import cached_property
-from itertools import product
+from itertools import groupby, product
 from typing import Final, NamedTuple
 
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_own_file, own_packages
 from ingest.profiles.stacks.source_listings import listings_of_function
+from ingest.profiles.stacks.weighted_stacks import FunctionKey, WeightedStacks, function_key
+from ingest.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
+from ingest.releases.analysis.thresholds import MIN_WORK_FRACTION
+from ingest.releases.analysis.upgrades import Upgrade
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, weighted_stacks
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
 _MAX_ROWS: Final = 20
+#: The growth below a row is shown in at most this many libraries.
+_MAX_LIBRARIES: Final = 4
 #: A line is listed if it has this share of either column.
 _MIN_SHARE: Final = 0.005
 #: Only the largest lines of a function are paired, because the effort is quadratic.
@@ -75,6 +81,11 @@ class LineCosts:
         return self.sources.function_at(self.site).get(self.site.line, "").strip()
 
     @cached_property
+    def stacks(self) -> list[WeightedStacks]:
+        """The stacks that make up :attr:`total`."""
+        return weighted_stacks(self.costs)
+
+    @cached_property
     def _largest(self) -> StackCost:
         return max(self.costs, key=lambda one: one.value)
 
@@ -99,9 +110,12 @@ class LineCosts:
         packages = own_packages(profile.symbols) if profile else ()
         return [one for one in self._stack[1] if is_own_file(one.file, packages)]
 
-    def leaves(self) -> list[LineCosts]:
-        """Return the costs by innermost function or SQL statement, largest first."""
-        return _grouped(((one.leaf._replace(line=0), one) for one in self.costs), self.sources)
+    def leaves(self) -> dict[FunctionKey, LineCosts]:
+        """Return the costs by innermost function or SQL statement."""
+        by_leaf: dict[FunctionKey, list[StackCost]] = defaultdict(list)
+        for cost in self.costs:
+            by_leaf[function_key(cost.leaf.function, cost.leaf.file)].append(cost)
+        return {key: LineCosts(costs[0].leaf._replace(line=0), costs, self.sources) for key, costs in by_leaf.items()}
 
     def is_at(self, position: str) -> bool:
         """Return whether ``FILE:LINE`` is this line or, for the row without application code, one of its leaves."""
@@ -120,6 +134,30 @@ class LineRow(NamedTuple):
         """The side that describes the row."""
         return self.now if self.now.costs else self.before
 
+    def leaves(self) -> list[LineRow]:
+        """Return the costs by innermost function or SQL statement, with the largest value of either side first."""
+        now, before = (side.leaves() for side in self)
+        rows = (
+            LineRow(*(side.get(key) or LineCosts(leaf.site, (), leaf.sources) for side in (now, before)))
+            for key, leaf in (before | now).items()
+        )
+        return sorted(rows, key=lambda row: (-max(abs(side.total) for side in row), row.shown.site))
+
+    def by_caller(self) -> list[SiteGrowth]:
+        """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
+        return split_by_caller(self.before.stacks, self.now.stacks)
+
+    def growth(self, upgrades: Sequence[Upgrade]) -> tuple[Growth | None, list[SiteGrowth]]:
+        """Return what explains the row's growth, and the landmarks among the functions below it, outermost first."""
+        path = GrowthPath.between(self.before.stacks, self.now.stacks)
+        added = {kind: self.now.part(kind) - self.before.part(kind) for kind in CostKind}
+        is_work = added[CostKind.CPU] + added[CostKind.OTHER] >= MIN_WORK_FRACTION * (path.after - path.before)
+        if (growth := path.explained(upgrades, self.now.site != NO_SITE, is_work)) is None:
+            return None, []
+        entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
+        landmarks = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
+        return growth, [function for function in path.functions if function in landmarks]
+
 
 def has_own_code(costs: Iterable[StackCost]) -> bool:
     """Return whether any stack has application code."""
@@ -136,8 +174,8 @@ def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: b
     listed = {one for lines in sides for one in _largest(lines)} | {one for one in sides[0] if one.is_at(wanted)}
     functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
     for side, lines in enumerate(sides):
-        for one in lines:  # a release may be installed in a folder of its own
-            functions[one.site.function, one.site.file.rpartition("/")[2]][side].append(one)
+        for line in lines:  # a release may be installed in a folder of its own
+            functions[line.site.function, line.site.file.rpartition("/")[2]][side].append(line)
     rows = [
         row
         for new, old in functions.values()

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.durations import bucket_bound_ns
-from ingest.profiles.stacks.call_sites import CallSite, nearest_own, node_sites
+from ingest.profiles.stacks.call_sites import CallSite, node_sites
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
 from ingest.profiles.stacks.symbols import writable
+from ingest.profiles.stacks.weighted_stacks import StackIndex, WeightedStacks
 from ingest.storage.parts.grouping import group_rows
 
 #: The file of a frame that is an SQL statement.
@@ -47,7 +51,7 @@ class StackCost:
     value: float
     is_in_query: bool = False
     profile: StackProfile | None = None
-    node: int = 0  #: the largest of the stacks in ``profile``
+    stacks: WeightedStacks | None = None  #: with their values in ``profile``, the largest first
 
     def times(self, factor: float) -> StackCost:
         """Return the cost with its value multiplied."""
@@ -55,9 +59,9 @@ class StackCost:
 
     def stack(self) -> list[CallSite]:
         """Return the largest of the stacks, leaf first."""
-        if self.profile is None:
+        if self.profile is None or self.stacks is None:
             return []
-        nodes, node = [], self.node
+        nodes, node = [], int(self.stacks.leaves[0])
         while node:
             nodes.append(node)
             node = int(self.profile.symbols.node_parent[node])
@@ -72,21 +76,40 @@ def stack_costs(profile: StackProfile, kind: CostKind, divisor: float = 1.0) -> 
     symbols = with_named_frames(writable(profile.symbols), np.ones(len(profile.symbols.location_mapping), np.bool_))
     profile = StackProfile(symbols, profile.node_self)
     leaves = leaves[np.argsort(-profile.node_self[leaves], kind="stable")]
-    own, in_query = nearest_own(symbols)[leaves], _in_query(symbols)[leaves]
+    index = StackIndex(symbols)
+    own, in_query = index.own[leaves], _in_query(symbols)[leaves]
     location = symbols.node_location.astype(np.int64) + 1
     location[0] = 0
     _, group = group_rows((location[own], location[leaves], in_query.astype(np.int64)), len(leaves))
-    largest = np.unique(group, return_index=True)[1]
+    _, largest, sizes = np.unique(group, return_index=True, return_counts=True)
+    members, ends = leaves[np.argsort(group, kind="stable")], np.cumsum(sizes).tolist()
+    values = profile.node_self[members].astype(np.float64)
     columns = (
         node_sites(symbols, own[largest]),
         node_sites(symbols, leaves[largest]),
         (np.bincount(group, profile.node_self[leaves]) / divisor).tolist(),
         in_query[largest].tolist(),
-        leaves[largest].tolist(),
+        [WeightedStacks(index, members[start:end], values[start:end]) for start, end in pairwise([0, *ends])],
     )
     return [
-        StackCost(line, leaf, kind, value, is_in_query, profile, node)
-        for line, leaf, value, is_in_query, node in zip(*columns, strict=True)
+        StackCost(line, leaf, kind, value, is_in_query, profile, stacks)
+        for line, leaf, value, is_in_query, stacks in zip(*columns, strict=True)
+    ]
+
+
+def weighted_stacks(costs: Iterable[StackCost]) -> list[WeightedStacks]:
+    """Return the stacks of some costs by profile, scaled to the costs' values. Numbers of queries are left out."""
+    by_profile: dict[StackIndex, list[tuple[WeightedStacks, float]]] = defaultdict(list)
+    for cost in costs:
+        if cost.stacks is not None and cost.kind is not CostKind.QUERIES:
+            by_profile[cost.stacks.index].append((cost.stacks, cost.value))
+    return [
+        WeightedStacks(
+            index,
+            np.concatenate([stacks.leaves for stacks, _ in parts]),
+            np.concatenate([stacks.values * (value / (stacks.total or 1.0)) for stacks, value in parts]),
+        )
+        for index, parts in by_profile.items()
     ]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import replace
 from typing import Any, Final
@@ -17,6 +18,7 @@ from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
+from ingest.releases.packages import read_upgrades
 from ingest.service_stats.baselines import OTHERS
 from ingest.service_stats.line_queries import CallBreakdown, read_breakdown, read_exemplars
 from ingest.service_stats.line_table import LineCosts, SourceIndex
@@ -133,7 +135,8 @@ def _table(
         lambda: read_breakdown(reader, before, earlier) if before else CallBreakdown(0, []),
     )
     titles = scope.subject or "Per call", scope.baseline
-    table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True)
+    upgrades = read_upgrades(reader.querier, reader.log, before, sel) if before else ()
+    table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, upgrades=upgrades)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
 
@@ -142,7 +145,8 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
     """Show the slowest or the failed calls beside all calls of the same release."""
     least_ns = stats.histogram.quantile(0.99) or 0 if outcome == "slow" else 0
     exemplars = narrowed(sel, Matcher("outcome", "=", outcome))
-    found = read_exemplars(scope.page.reader, exemplars, least_ns)
+    most_calls = math.ceil(stats.histogram.calls / 100) if outcome == "slow" else None
+    found = read_exemplars(scope.page.reader, exemplars, least_ns, most_calls)
     if not found.calls:
         return {}
     table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, (_VIEWS[outcome], _VIEWS[""]), is_per_call=True)

@@ -9,9 +9,10 @@ from textwrap import dedent
 from typing import Any, Final
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.libraries import language_and_name, library_of
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
+from ingest.releases.analysis.growth import SiteGrowth, library_name
+from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
 from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
@@ -29,6 +30,8 @@ _KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
+#: The open row shows where it grew if that is this fraction of its value.
+_SHOWN_GROWTH: Final = 0.1
 #: A line that runs this many queries per call is marked as a possible N+1.
 _MANY_QUERIES: Final = 10
 
@@ -43,6 +46,7 @@ class LineTable:
     shown: Callable[[float], str]
     titles: tuple[str, str]  #: of the values and of the baseline
     is_per_call: bool = False
+    upgrades: Sequence[Upgrade] = ()  #: since the baseline
 
     def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> dict[str, Any]:
         """Return the table's context. The row in the URL is open, or else the row that grew most."""
@@ -63,7 +67,11 @@ class LineTable:
             "titles": self.titles,
             "has_baseline": bool(before),
             "lacks_own_code": page.own_only and not has_own,
-            "rows": [{**self._row(row, most, least), "is_open": row is opened} for row in rows],
+            "rows": [
+                {**self._row(row, most, least), **self._origins(row, least, row is opened), "is_open": row is opened}
+                for row in rows
+            ],
+            "upgrades": describe_upgrades(self.upgrades),
             "totals": [self.shown(one) for one in totals],
             "change": self._change(*totals),
             "parts": self._parts(parts) if self.is_per_call else [],
@@ -73,10 +81,12 @@ class LineTable:
         line, site = row.shown, row.shown.site
         title, note = _NAMED_ROWS.get(site, ("", ""))
         parts, queries = {kind: row.now.part(kind) for kind in _KIND_NAMES}, row.now.part(CostKind.QUERIES)
-        leaves, change = line.leaves(), _notable_change(row, least)
-        statements = [one for one in leaves if one.site.file == STATEMENT_FILE]
-        callees = [one for one in leaves if one.site.file != STATEMENT_FILE and one.site.function]
-        repeated = max((one.part(CostKind.QUERIES) for one in statements), default=0 if title else queries)
+        leaves, change = row.leaves(), _notable_change(row, least)
+        statements = [leaf for leaf in leaves if leaf.shown.site.file == STATEMENT_FILE]
+        callees = [leaf for leaf in leaves if leaf.shown.site.file != STATEMENT_FILE and leaf.shown.site.function]
+        counts = (leaf.now.part(CostKind.QUERIES) for leaf in statements if leaf.now.costs)
+        repeated = max(counts, default=0 if title else queries)
+        has_callees = any(leaf.shown.site[:2] != site[:2] for leaf in callees)
         is_line = bool(row.now.costs) and not title and site.file != STATEMENT_FILE
         return {
             "title": title,
@@ -93,22 +103,39 @@ class LineTable:
             "parts": self._parts(parts) if self.is_per_call else [],
             "queries": shown_number(queries) if queries else "",
             "is_repeated": self.is_per_call and bool(queries) and repeated >= _MANY_QUERIES,
-            "statements": [self._leaf(one) for one in statements[:_MAX_LEAVES]],
-            "callees": [self._leaf(one) for one in callees[:_MAX_LEAVES] if callees[1:] or one.site[:2] != site[:2]],
+            "statements": [self._leaf(leaf) for leaf in statements[:_MAX_LEAVES]],
+            "callees": [self._leaf(leaf) for leaf in callees[:_MAX_LEAVES] if has_callees],
             "callers": line.callers[:_MAX_CALLERS],
             "source": excerpt(line),
             "may_have_source": site.file.endswith(".py"),
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
         }
 
-    def _leaf(self, one: LineCosts) -> dict[str, str]:
-        library = library_of(one.site.function, one.site.file)
+    def _origins(self, row: LineRow, least: float, is_open: bool) -> dict[str, Any]:
+        """Return the callers of a helper's line, and the functions below a line that grew."""
+        if not self.scope.page.own_only or any(cost.line != row.shown.site for cost in row.shown.costs):
+            return {}
+        added = row.now.total - row.before.total
+        has_grown = added >= least or (is_open and least < math.inf and added >= _SHOWN_GROWTH * row.now.total > 0)
+        growth, functions = row.growth(self.upgrades) if has_grown else (None, [])
+        callers = row.by_caller()
         return {
-            "name": one.site.function,
-            "library": library and language_and_name(library)[1],
-            "value": self.shown(one.total),
-            "queries": shown_number(one.part(CostKind.QUERIES)),
+            "upgrade": growth.upgrade.title if growth and growth.upgrade else "",
+            "grown": [self._function(function, library_name(function.site)) for function in functions],
+            "by_caller": [self._function(caller, caller.site.position) for caller in callers[:_MAX_CALLERS]],
+            **({"callers": []} if callers else {}),
         }
+
+    def _leaf(self, leaf: LineRow) -> dict[str, str]:
+        site = leaf.shown.site
+        return self._function(SiteGrowth(site, leaf.before.total, leaf.now.total), library_name(site)) | {
+            "queries": shown_number(leaf.now.part(CostKind.QUERIES)),
+            "earlier_queries": shown_number(leaf.before.part(CostKind.QUERIES)),
+        }
+
+    def _function(self, values: SiteGrowth, place: str) -> dict[str, str]:
+        now, before = (self.shown(value) if value else "–" for value in (values.after, values.before))
+        return {"name": values.site.function, "place": place, "value": now, "before": before}
 
     def _parts(self, parts: Mapping[CostKind, float]) -> list[tuple[str, str, str]]:
         """Return the kind, name and value of each part, largest first."""

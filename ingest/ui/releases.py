@@ -13,7 +13,7 @@ from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.releases.analysis.call_changes import HandlerChange
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import ComparisonVerdict
-from ingest.releases.analysis.summary import caveat, further_causes, summary_lines
+from ingest.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
 from ingest.releases.notification import SMALLEST_CHANGE
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
@@ -69,6 +69,7 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
             }
             for one in further_causes(found)
         ],
+        "upgrades": [(upgrade, upgrade in blamed_upgrades(found)) for upgrade in found.upgrades],
         "diff_address": page.link("/diff", sides),
         "export_address": page.link("/report/diff", {**sides, "type": None, "profile_type": service.main_type.id}),
     }
@@ -93,7 +94,7 @@ def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, str]:
     change = {"trend": "worse" if one.is_worse else "better", "text": describe_handler(one)}
     if one.handler == WHOLE_SERVICE:
         return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
-    line = one.cause and f"{one.cause.site.file}:{one.cause.site.line}"
+    line = f"{one.cause.site.file}:{one.cause.site.line}" if one.cause and one.cause.site.file else None
     show = "failed" if one.signs.get(Measure.FAILURES, 0) > 0 else ""
     brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MAX_DIFFERENCES))
     return change | {"brief": brief, "address": scope.endpoint(one.handler, line=line, show=show)}

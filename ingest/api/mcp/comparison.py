@@ -24,6 +24,7 @@ from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.releases.analysis.comparison import FunctionChange
 from ingest.releases.analysis.summary import caveat, summary_lines
+from ingest.releases.analysis.upgrades import describe_upgrades
 from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.
@@ -69,7 +70,7 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
         f"Before: {about(before)}: {amount(before, found.left.total, found.left.profiles)}",
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )
-    report.add(*others)
+    report.add(*others, *filter(None, [describe_upgrades(found.upgrades, shown)]))
     if found.findings:
         report.add("Columns: total share before, total share after, significance, function, callers:")
     report.add(*map(_row, found.findings))

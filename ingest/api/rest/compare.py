@@ -98,13 +98,58 @@ class MeanCallResponse(serializers.Serializer):
         return super().get_fields() | mean_fields(lambda info: info.is_nullable)
 
 
-class LineCauseResponse(serializers.Serializer):
-    """The line of application code or of a template that accounts for the largest part of a change."""
+class UpgradeResponse(serializers.Serializer):
+    """A distribution, or Python itself, that the two sides imported in different versions."""
+
+    package = serializers.CharField()
+    left = serializers.CharField()
+    right = serializers.CharField()
+
+
+class ListedUpgradeResponse(UpgradeResponse):
+    """A changed version, and whether it is blamed."""
+
+    is_cause = serializers.BooleanField(help_text="Whether the added cost lies in this package.")
+
+
+class LineResponse(serializers.Serializer):
+    """A line of a function."""
 
     function = serializers.CharField()
     file = serializers.CharField()
     line = serializers.IntegerField()
+
+
+class FunctionGrowthResponse(serializers.Serializer):
+    """A library function's nanoseconds or queries per call, with its callees."""
+
+    function = serializers.CharField()
+    file = serializers.CharField()
+    left = serializers.FloatField()
+    right = serializers.FloatField()
+
+
+class MemoryChangeResponse(serializers.Serializer):
+    """The process whose memory changed most. Growth takes precedence."""
+
+    process = serializers.CharField()
+    left_bytes = serializers.IntegerField()
+    right_bytes = serializers.IntegerField()
+    points = serializers.FloatField(help_text="The change in percent of `left_bytes`.")
+
+
+class LineCauseResponse(LineResponse):
+    """The line of application code or of a template that accounts for most of a change. Empty if there is none."""
+
     detail = serializers.CharField(help_text="The library function, SQL statement or exception class, if known.")
+    caller = LineResponse(allow_null=True, help_text="Set if the growth comes from one of the line's callers.")
+    origin = FunctionGrowthResponse(
+        allow_null=True, help_text="The function of `upgrade`, or else where new work begins, or else `deepest`."
+    )
+    deepest = FunctionGrowthResponse(
+        allow_null=True, help_text="The deepest library function that accounts for most of the growth."
+    )
+    upgrade = UpgradeResponse(allow_null=True, help_text="Set if the growth lies in a package whose version changed.")
 
 
 class HandlerNameResponse(serializers.Serializer):
@@ -182,6 +227,9 @@ class CompareResponse(ValuesResponse):
             "functions with the largest changes."
         ),
     )
+    memory = MemoryChangeResponse(allow_null=True, help_text="Set if the memory of a process decides the verdict.")
+    upgrades = ListedUpgradeResponse(many=True)
+    upgrade_sentence = serializers.CharField(help_text="Lists up to ten of `upgrades`.")
     smallest_change_points = serializers.FloatField()
 
 

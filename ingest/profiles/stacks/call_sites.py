@@ -78,6 +78,11 @@ def nearest_own(symbols: Symbols, more_packages: frozenset[str] = frozenset()) -
     on. ``symbols`` must still have locations; they must not be merged by function name. ``more_packages`` count as
     application code although this profile does not mark them.
     """
+    return nearest_boundaries(symbols, more_packages)[0]
+
+
+def nearest_boundaries(symbols: Symbols, more_packages: frozenset[str] = frozenset()) -> tuple[I64, I64]:
+    """Return :func:`nearest_own`, and for each node the application code, dispatcher or root that ended its search."""
     strings, packages = symbols.strings(), own_packages(symbols) | more_packages
     files = {at: strings[at].replace("\\", "/") for at in set(symbols.function_filename.tolist())}
     own_files = [at for at, file in files.items() if is_own_file(file, packages)]
@@ -87,9 +92,11 @@ def nearest_own(symbols: Symbols, more_packages: frozenset[str] = frozenset()) -
     functions = symbols.line_function[symbols.location_line_offsets[symbols.node_location[nodes]]]
     own = nodes[np.isin(symbols.function_filename, own_files)[functions]]
     target = symbols.node_parent.astype(np.int64)
-    target[own] = own
-    target[nodes[dispatches[functions]]] = target[0] = 0
-    return _roots(target)
+    dispatchers = nodes[dispatches[functions]]
+    target[own], target[dispatchers], target[0] = own, dispatchers, 0
+    boundaries, own_node = _roots(target), np.zeros_like(target)
+    own_node[own], own_node[dispatchers] = own, 0
+    return own_node[boundaries], boundaries
 
 
 def node_sites(symbols: Symbols, nodes: I64) -> list[CallSite]:

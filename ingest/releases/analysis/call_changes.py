@@ -10,13 +10,16 @@ from ingest.calls.measures import Measure, MeasureKind, measures_of
 from ingest.calls.summary import CallSummary
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.call_sites import CallSite
+from ingest.releases.analysis.growth import Growth
 
 
 class Cause(NamedTuple):
     """The line of application code that accounts for the largest part of a change."""
 
-    site: CallSite  #: ``NO_SITE`` for a failure without application code in its traceback
+    site: CallSite  #: ``NO_SITE`` if no application code is on the stacks
     detail: str = ""  #: the library function that the line calls, its SQL statement, or the exception's class
+    caller: CallSite | None = None  #: set if the line has several callers, and the growth comes from this one
+    growth: Growth | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +57,8 @@ class HandlerChange:
     @property
     def cause(self) -> Cause | None:
         """The most specific cause. Exact counts are preferred to samples."""
-        return next((self.causes[measure] for measure in measures_of(*MeasureKind) if measure in self.causes), None)
+        causes = [self.causes[measure] for measure in measures_of(*MeasureKind) if measure in self.causes]
+        return min(causes, key=lambda cause: not (cause.site.file or cause.detail), default=None)
 
 
 class UncomparedHandler(NamedTuple):

@@ -8,9 +8,11 @@ from typing import Final
 
 from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.stacks.call_sites import CallSite
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.releases.analysis.call_changes import Cause, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.comparison import FunctionCost
+from ingest.releases.analysis.growth import Growth, library_name
+from ingest.releases.analysis.upgrades import upgrade_lead
 from ingest.text.chat_text import Escape
 from ingest.time_units import NS_PER_MS, NS_PER_SECOND
 
@@ -32,12 +34,21 @@ def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str
             "" if sentences else since if MEASURE_TABLE[measure].kind is MeasureKind.OUTCOME else f" per {noun}{since}"
         )
         sentences.append(f"{'It' if sentences else subject} {now}{scope}{'' if one.is_new else f', was {was}'}{more}.")
-    for measure, (site, called) in time_causes(one):
+    for measure, cause in _time_causes(one):
         lead = "Its most expensive code is" if one.is_new else _TIME_LEADS[measure]
-        sentences.append(f"{lead} {_code(site, escape)}{called and f', which calls {escape(called)}'}.")
+        called = cause.detail and f", which calls {escape(cause.detail)}"
+        caller = f", when called from {_code(cause.caller, escape)}" if cause.caller else ""
+        sentences.append(f"{lead} {_code(cause.site, escape)}{called}{caller}.")
+    sentences += (_describe_growth(growth, measure, noun, escape) for measure, growth in _growths(one))
     if warm_up_calls := one.left.warm_up_calls + one.right.warm_up_calls:
         sentences.append(f"The means leave out {warm_up_calls} warm-up {noun}{'s' * (warm_up_calls > 1)}.")
     return " ".join(sentences)
+
+
+def described_functions(change: HandlerChange) -> list[str]:
+    """Return the functions that :func:`describe_handler` names as causes, in the same order."""
+    sites = [cause.site for _, cause in _time_causes(change)] + [growth.origin.site for _, growth in _growths(change)]
+    return [_function_name(site) for site in sites if not _is_template(site)]
 
 
 def describe_cost(cost: FunctionCost, escape: Escape) -> str:
@@ -70,6 +81,7 @@ def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) 
     """Return the predicate with the new value, the old value, and further details."""
     left, right, cause, info = change.left, change.right, change.causes.get(measure), MEASURE_TABLE[measure]
     more = f", from {escape(cause.site.position)}" if cause and cause.site.position else ""
+    more += f" via {escape(cause.caller.position)}" if cause and cause.caller else ""
     now, was = _times(right.mean(measure), left.mean(measure))
     match info.kind:
         case MeasureKind.OUTCOME:
@@ -87,7 +99,7 @@ def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) 
     return info.phrase.format(mean=now, calls=f"{noun}s", **endings), was, more
 
 
-def time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
+def _time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
     """Yield the lines that add waiting or CPU time, except those that are named for their operations."""
     named = {
         cause.site
@@ -95,23 +107,51 @@ def time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
         if measure in measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
     }
     for measure in _TIME_LEADS:
-        if (cause := one.causes.get(measure)) and cause.site not in named:
+        if (cause := one.causes.get(measure)) and cause.site not in (*named, NO_SITE):
             named.add(cause.site)
             yield measure, cause
 
 
-def is_template(site: CallSite) -> bool:
+def _growths(change: HandlerChange) -> Iterator[tuple[Measure, Growth]]:
+    """Yield the library functions that say more than the lines do."""
+    named: set[CallSite] = set()
+    lines = dict(_time_causes(change))
+    for measure in measures_of(*MeasureKind):
+        if (cause := change.causes.get(measure)) and (growth := cause.growth) and growth.origin.site not in named:
+            is_deeper = measure in lines and growth.deepest.site.function != cause.detail
+            if growth.upgrade or cause.site == NO_SITE or is_deeper:
+                named.add(growth.origin.site)
+                yield measure, growth
+
+
+def _describe_growth(growth: Growth, measure: Measure, noun: str, escape: Escape) -> str:
+    origin, deepest = growth.origin, growth.deepest
+    subject = escape(origin.site.function) if growth.upgrade else _library_function(origin.site, escape)
+    if MEASURE_TABLE[measure].kind is MeasureKind.COUNT:
+        added = _number(origin.added) + MEASURE_TABLE[measure].suffix
+    else:
+        added = _times(origin.added, origin.added)[0] + " of CPU" * (measure is Measure.CPU)
+    has_detail = deepest != origin and measure in _TIME_LEADS  # every query ends in the same function
+    detail = f", mostly in {_library_function(deepest.site, escape)}" if has_detail else ""
+    return f"{upgrade_lead(growth.upgrade, escape)}{subject} adds {added} per {noun}{detail}."
+
+
+def _library_function(site: CallSite, escape: Escape) -> str:
+    return escape(f"{site.function} ({library_name(site)})")
+
+
+def _is_template(site: CallSite) -> bool:
     """Return whether a line belongs to a template, whose frame is named after its file."""
     return site.file.endswith(site.function) and "." in site.function
 
 
-def function_name(site: CallSite) -> str:
+def _function_name(site: CallSite) -> str:
     """Return a line's function. A comprehension or lambda counts as the function around it."""
     return site.function.partition(".<locals>.<")[0]
 
 
 def _code(site: CallSite, escape: Escape) -> str:
-    return escape(site.position) if is_template(site) else f"{escape(function_name(site))} ({escape(site.position)})"
+    return escape(site.position) if _is_template(site) else f"{escape(_function_name(site))} ({escape(site.position)})"
 
 
 def _listed(handlers: Sequence[Handler], escape: Escape) -> str:

@@ -10,9 +10,11 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites, own_packages
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, node_sites, own_packages
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.weighted_stacks import WeightedStacks
 from ingest.releases.analysis.call_changes import Cause
+from ingest.releases.analysis.growth import paired_lines
 from ingest.releases.analysis.thresholds import MIN_LINE_FRACTION
 
 _STATEMENT_FILE: Final = "<sql>"
@@ -32,49 +34,53 @@ class CodePath(NamedTuple):
 
 #: Values per call.
 PathValues = Mapping[CodePath, float]
+_FunctionLines = dict[tuple[str, str], dict[CallSite, float]]
 
 
-def compared_values(profiles: Sequence[StackProfile], calls: Iterable[float]) -> list[PathValues]:
-    """Return :func:`path_values` of both sides. A package that only one side marks is application code on both."""
-    packages = frozenset[str]().union(*(own_packages(one.symbols) for one in profiles))
-    return [path_values(*side, packages) for side in zip(profiles, calls, strict=True)]
+def compared_stacks(profiles: Sequence[StackProfile], calls: Iterable[float]) -> list[WeightedStacks]:
+    """Return the stacks of both sides per call. A package that only one side marks is application code on both."""
+    packages = frozenset[str]().union(*(own_packages(profile.symbols) for profile in profiles))
+    sides = zip(profiles, calls, strict=True)
+    return [WeightedStacks.of(profile, max(count, 1.0), packages) for profile, count in sides]
 
 
-def path_values(profile: StackProfile, calls: float, more_packages: frozenset[str] = frozenset()) -> PathValues:
-    """Sum a profile that has its locations by :class:`CodePath`, and divide by ``calls``."""
-    symbols, sampled = profile.symbols, np.flatnonzero(profile.node_self)
+def path_values(stacks: WeightedStacks) -> PathValues:
+    """Sum stacks by :class:`CodePath`."""
+    symbols, sampled = stacks.index.symbols, stacks.leaves
     is_collection = [one.function == _COLLECTION for one in node_sites(symbols, sampled)]
     leaves = np.where(is_collection, symbols.node_parent[sampled], sampled)
-    own = nearest_own(symbols, more_packages)[leaves]
+    own = stacks.index.own[leaves]
     called = np.where((own > 0) & (own != leaves), leaves, 0)
     while (is_deeper := (called > 0) & (symbols.node_parent[called] != own)).any():
         called[is_deeper] = symbols.node_parent[called[is_deeper]]
-    found: dict[CodePath, float] = defaultdict(float)
+    values: dict[CodePath, float] = defaultdict(float)
     owns, callees, ends = (node_sites(symbols, nodes) for nodes in (own, called, leaves))
     paths = map(CodePath, owns, (one.function for one in callees), ends, is_collection)
-    for path, value in zip(paths, profile.node_self[sampled].tolist(), strict=True):
-        found[path] += value / max(calls, 1.0)
-    return dict(found)
+    for path, value in zip(paths, stacks.values.tolist(), strict=True):
+        values[path] += value
+    return dict(values)
 
 
 def grown_line(before: PathValues, after: PathValues, least_factor: float = 1.0) -> CallSite | None:
     """Return the line whose value grew most, or None if no function of the application accounts for much of the growth.
 
-    Its function must have grown by ``least_factor``. Editing a file shifts its line numbers, so the lines of the two
-    sides are matched by function and by value.
+    Its function must have grown by ``least_factor``.
     """
-    now = _by_function(after)
-    was = {_counterpart(function, now): lines for function, lines in _by_function(before).items()}
+    was, now = _lines_by_function(before, after)
     sums = {one: (sum(was.get(one, {}).values()), sum(lines.values())) for one, lines in now.items()}
     growth = {one: new - old for one, (old, new) in sums.items() if new > least_factor * old}
     function = max(growth, key=growth.__getitem__, default=None)
     if function is None or growth[function] < MIN_LINE_FRACTION * (sum(after.values()) - sum(before.values())):
         return None
-    unmatched = now[function]
-    for old in sorted(was.get(function, {}).values(), reverse=True)[: len(unmatched) - 1]:
-        _, closest = min((abs(value - old), site) for site, value in unmatched.items())
-        del unmatched[closest]
-    return max(unmatched, key=unmatched.__getitem__)
+    old_lines, new_lines = was.get(function, {}), now[function]
+    pairs = paired_lines(old_lines, new_lines)
+    return max((new_lines[new] - (old_lines[old] if old else 0.0), new) for old, new in pairs if new)[1]
+
+
+def earlier_line(site: CallSite, before: PathValues, after: PathValues) -> CallSite | None:
+    """Return the line of the left side that corresponds to a line of the right side, or None if it is new."""
+    was, now = (side.get(site[:2], {}) for side in _lines_by_function(before, after))
+    return next((old for old, new in paired_lines(was, now) if new == site), None)
 
 
 def without_imports(values: PathValues) -> PathValues:
@@ -111,7 +117,13 @@ def failure_cause(before: PathValues, after: PathValues) -> Cause | None:
     return Cause(grown_line(was, now) or NO_SITE, name)
 
 
-def _by_function(values: PathValues) -> dict[tuple[str, str], dict[CallSite, float]]:
+def _lines_by_function(before: PathValues, after: PathValues) -> tuple[_FunctionLines, _FunctionLines]:
+    """Return the lines of both sides, by their function on the right side."""
+    now = _by_function(after)
+    return {_counterpart(function, now): lines for function, lines in _by_function(before).items()}, now
+
+
+def _by_function(values: PathValues) -> _FunctionLines:
     """Return the value of each line of application code, by function name and file."""
     found: dict[tuple[str, str], dict[CallSite, float]] = defaultdict(lambda: defaultdict(float))
     for path, value in values.items():

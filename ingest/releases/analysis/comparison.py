@@ -29,6 +29,7 @@ from ingest.releases.analysis.thresholds import (
     MIN_STEPS,
     SAME_COST_FRACTION,
 )
+from ingest.releases.analysis.upgrades import Upgrade
 
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3
@@ -119,6 +120,8 @@ class Comparison:
     not_compared: tuple[UncomparedHandler, ...] = ()
     limits: tuple[str, ...] = ()  #: see :attr:`CallComparison.limits`
     scripts: tuple[ScriptCosts, ...] = ()
+    upgrades: tuple[Upgrade, ...] = ()
+    function_upgrade: Upgrade | None = None  #: contains the function of ``memory``, or else the first further cause
 
 
 def compare(left: Side, right: Side, smallest_change: float, by_shares: bool = False) -> Comparison:

@@ -8,9 +8,12 @@ from typing import Any, Final
 from ingest.calls.measures import MEASURE_TABLE, Measure
 from ingest.calls.summary import CallSummary
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.releases.analysis.call_changes import HandlerChange
+from ingest.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, Comparison, FunctionChange
-from ingest.releases.analysis.summary import caveat, functions_named, sentence, summary_lines
+from ingest.releases.analysis.growth import SiteGrowth
+from ingest.releases.analysis.memory import MemoryChange
+from ingest.releases.analysis.summary import blamed_upgrades, caveat, functions_named, sentence, summary_lines
+from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
 
 _CHANGES: Final = {1: ChangeKind.GREW, 0: None, -1: ChangeKind.SHRANK}
 
@@ -35,6 +38,11 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
         "left": asdict(found.left),
         "right": asdict(found.right),
         "findings": [function_document(one) for one in found.findings],
+        "memory": found.memory and _memory_document(found.memory),
+        "upgrades": [
+            {**_upgrade_document(upgrade), "is_cause": upgrade in blamed_upgrades(found)} for upgrade in found.upgrades
+        ],
+        "upgrade_sentence": describe_upgrades(found.upgrades),
     }
 
 
@@ -53,7 +61,7 @@ def handler_document(one: HandlerChange) -> dict[str, Any]:
         "right": _side_document(one.right),
         **{info.change_json_name: _CHANGES[one.signs.get(measure, 0)] for measure, info in MEASURE_TABLE.items()},
         "is_new": one.is_new,
-        "cause": one.cause and {**one.cause.site._asdict(), "detail": one.cause.detail},
+        "cause": one.cause and _cause_document(one.cause),
         "query_source": of_queries.site.position if of_queries else "",
         "points": one.points,
     }
@@ -66,3 +74,27 @@ def _side_document(summary: CallSummary) -> dict[str, float | None]:
     }
     quantiles = {"median_ns": summary.median_ns, "p95_ns": summary.p95_ns}
     return {"calls": summary.calls, "warm_up_calls": summary.warm_up_calls, **means, **quantiles}
+
+
+def _cause_document(cause: Cause) -> dict[str, Any]:
+    growth = cause.growth
+    return {
+        **cause.site._asdict(),
+        "detail": cause.detail,
+        "caller": cause.caller and cause.caller._asdict(),
+        "origin": growth and _growth_document(growth.origin),
+        "deepest": growth and _growth_document(growth.deepest),
+        "upgrade": growth and growth.upgrade and _upgrade_document(growth.upgrade),
+    }
+
+
+def _growth_document(growth: SiteGrowth) -> dict[str, Any]:
+    return {"function": growth.site.function, "file": growth.site.file, "left": growth.before, "right": growth.after}
+
+
+def _upgrade_document(upgrade: Upgrade) -> dict[str, Any]:
+    return {"package": upgrade.package, "left": upgrade.before, "right": upgrade.after}
+
+
+def _memory_document(change: MemoryChange) -> dict[str, Any]:
+    return {name: getattr(change, name) for name in ("process", "left_bytes", "right_bytes", "points")}

@@ -47,6 +47,11 @@ class MemoryChange:
     processes: int  #: number of processes that were compared
     function: str = ""  #: the function that accounts for most of the change, if there is one
 
+    @property
+    def points(self) -> float:
+        """The change in percent of the baseline."""
+        return 100 * (self.right_bytes - self.left_bytes) / max(self.left_bytes, 1)
+
 
 class _Level(NamedTuple):
     """The memory usage of one process on one side of a comparison, in bytes."""
@@ -113,8 +118,11 @@ def responsible_function(left: StackProfile, left_bytes: float, right: StackProf
     return largest if change[largest] > 0.5 and not largest.startswith("[") else ""
 
 
-def memory_sentence(change: MemoryChange) -> str:
-    """Describe a change, such as "Memory of web-3 grew from 160 MiB to 600 MiB on average."."""
+def memory_sentence(change: MemoryChange, lead: str = "") -> str:
+    """Describe a change, such as "Memory of web-3 grew from 160 MiB to 600 MiB on average.".
+
+    ``lead`` precedes the sentence on the function.
+    """
     before, after, last = (
         quantity(size, "bytes") for size in (change.left_bytes, change.right_bytes, change.last_bytes)
     )
@@ -126,7 +134,7 @@ def memory_sentence(change: MemoryChange) -> str:
         text = f"{subject} is {after} on average, {'up' if change.grew else 'down'} from {before} in the baseline"
     if differs(change.right_bytes, change.last_bytes):
         text += f" (last value: {last})"
-    text += f". {change.function} accounts for most of the change." if change.function else "."
+    text += f". {lead}{change.function} accounts for most of the change." if change.function else "."
     return text if change.processes == 1 else f"{text} {count} of {change.processes} processes {verb}."
 
 

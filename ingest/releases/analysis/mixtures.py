@@ -12,16 +12,17 @@ from typing import Final
 
 from ingest.calls.measures import Measure
 from ingest.profiles.calls import Handler
+from ingest.releases.analysis.attribution import StackSource
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
-from ingest.releases.analysis.code_lines import grown_line, without_imports
+from ingest.releases.analysis.code_lines import grown_line, path_values, without_imports
+from ingest.releases.analysis.growth import GrowthPath
 from ingest.releases.analysis.thresholds import MAX_TRAFFIC_SHIFT
-from ingest.releases.analysis.tracing import StackReader
 
 _REASON: Final = "the cost changed, but without routes another mix of requests looks the same"
 _PROBLEM: Final = "The requests have no routes."
 
 
-def without_mix_changes(comparison: CallComparison, mixtures: Container[Handler], read: StackReader) -> CallComparison:
+def without_mix_changes(comparison: CallComparison, mixtures: Container[Handler], read: StackSource) -> CallComparison:
     """List the ``mixtures`` as not compared if traffic can explain their change. Failures always count."""
     kept: list[HandlerChange] = []
     skipped: list[UncomparedHandler] = []
@@ -38,7 +39,7 @@ def without_mix_changes(comparison: CallComparison, mixtures: Container[Handler]
     return replace(comparison, changes=tuple(kept) or None, not_compared=not_compared, problem="" if kept else _PROBLEM)
 
 
-def _is_beyond_traffic(one: HandlerChange, read: StackReader) -> bool:
+def _is_beyond_traffic(one: HandlerChange, read: StackSource) -> bool:
     for measure, sign in one.signs.items():
         if measure is Measure.FAILURES:
             continue
@@ -46,7 +47,10 @@ def _is_beyond_traffic(one: HandlerChange, read: StackReader) -> bool:
         # A duration that 5 % of the calls reached is now reached by 50 %.
         if cheap.p95_ns and dear.median_ns and dear.median_ns > cheap.p95_ns:
             return True
-        smaller, larger = map(without_imports, read(one.handler, measure)[::sign])
-        if grown_line(smaller, larger, MAX_TRAFFIC_SHIFT):
+        smaller, larger = read(one.handler, measure)[::sign]
+        if grown_line(without_imports(path_values(smaller)), without_imports(path_values(larger)), MAX_TRAFFIC_SHIFT):
+            return True
+        functions = GrowthPath.between([smaller], [larger]).functions
+        if any(function.after > MAX_TRAFFIC_SHIFT * function.before > 0 for function in functions):
             return True
     return False

@@ -13,13 +13,12 @@ from ingest.releases.analysis.call_summary import (
     describe_cost,
     describe_handler,
     describe_uncompared,
-    function_name,
-    is_template,
-    time_causes,
+    described_functions,
 )
 from ingest.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, FunctionCost
 from ingest.releases.analysis.memory import memory_sentence
 from ingest.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
+from ingest.releases.analysis.upgrades import Upgrade, upgrade_lead
 from ingest.text.chat_text import Escape
 from ingest.text.units import counted
 
@@ -57,9 +56,10 @@ def summary_lines(
     name. ``escape`` is applied to all names from profiles.
     """
     resource = _RESOURCES.get(profile_type.sample_type) or escape(profile_type.sample_type)
+    lead = upgrade_lead(comparison.function_upgrade, escape)
     if (memory := comparison.memory) is not None:
         process, function = (text and escape(text) for text in (memory.process, memory.function))
-        return [memory_sentence(replace(memory, process=process, function=function))]
+        return [memory_sentence(replace(memory, process=process, function=function), lead)]
     if comparison.verdict is ComparisonVerdict.UNSURE:
         return ["There is too little data to compare."]
     if comparison.verdict is ComparisonVerdict.EQUAL:
@@ -72,11 +72,11 @@ def summary_lines(
     causes = further_causes(comparison)
     if comparison.handlers:
         lines = [describe_handler(one, release, escape) for one in comparison.handlers]
-        return [*lines, _describe_causes(causes, resource, escape)] if causes else lines
+        return [*lines, lead + _describe_causes(causes, resource, escape)] if causes else lines
     if not causes and comparison.moved:
         old, new = map(escape, comparison.moved[0])
         return [f"{new} took the place of {old} and costs as much."]
-    return [_describe_causes(causes or comparison.findings[:1], resource, escape)]
+    return [lead + _describe_causes(causes or comparison.findings[:1], resource, escape)]
 
 
 def further_causes(comparison: Comparison) -> list[FunctionChange]:
@@ -100,6 +100,12 @@ def further_causes(comparison: Comparison) -> list[FunctionChange]:
     return [one for one in comparison.findings if one.is_cause and not is_explained(one.cost)]
 
 
+def blamed_upgrades(comparison: Comparison) -> set[Upgrade]:
+    """Return the upgrades in whose packages the added cost lies."""
+    growths = (cause.growth for change in comparison.handlers or () for cause in change.causes.values())
+    return set(filter(None, (comparison.function_upgrade, *(growth.upgrade for growth in growths if growth))))
+
+
 def caveat(comparison: Comparison, escape: Escape = str) -> str:
     """Return the limitations of the comparison, or "" if it has none."""
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
@@ -117,12 +123,7 @@ def functions_named(comparison: Comparison) -> list[str]:
     if comparison.verdict is ComparisonVerdict.LOAD:
         return [_most_shifted(comparison).function]
     causes = further_causes(comparison)
-    of_lines = [
-        function_name(cause.site)
-        for one in (comparison.handlers or ())[:MAX_DESCRIBED]
-        for _, cause in time_causes(one)
-        if not is_template(cause.site)
-    ]
+    of_lines = [name for change in (comparison.handlers or ())[:MAX_DESCRIBED] for name in described_functions(change)]
     if not causes and comparison.handlers:
         return of_lines
     if not causes and comparison.moved:

@@ -207,6 +207,17 @@ MOSTLY_NEW_FRACTION: Final = 0.25
 MIN_UNEVEN_GROWTH_FACTOR: Final = 1.5
 #: A line's waiting is not the whole service's if this fraction of it is reported for single handlers.
 REPORTED_WAIT_FRACTION: Final = 0.8
+#: A library function counts as new if it used to cost less than this fraction. A first call may have run it.
+NEW_FUNCTION_FRACTION: Final = 0.01
+#: Two lines are taken for one that an edit has moved if their values differ by less than the difference of these
+#: fractions: the first is added to the mismatch of different line numbers, the second caps that of equal numbers.
+MOVED_LINE_PENALTY: Final = 0.1
+MAX_SAME_LINE_MISMATCH: Final = 0.25
+#: A library was only used more if the rest of its work grew by this fraction of the growth of its deepest function.
+#: Its upgrade is then not blamed.
+MIN_SHARED_GROWTH_FRACTION: Final = 0.5
+#: A line's growth is work, not waiting, if this fraction of it is CPU time. A busy host adds the rest.
+MIN_WORK_FRACTION: Final = 0.2
 
 # Memory in use
 

@@ -73,12 +73,14 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
     return replace(proposal.comparison, changes=changes, not_compared=skipped, limits=limits)
 
 
-def with_causes(comparison: CallComparison, read: StackReader) -> CallComparison:
-    """Add the responsible lines to the handlers that got worse."""
+def with_causes(
+    comparison: CallComparison, read: StackReader, follow: Callable[[HandlerChange], HandlerChange]
+) -> CallComparison:
+    """Add the responsible lines to the handlers that got worse. ``follow`` adds what is behind those lines."""
     if not comparison.changes:
         return comparison
     first, rest = comparison.changes[:_MAX_TRACED], comparison.changes[_MAX_TRACED:]
-    traced = [replace(one, causes={**one.causes, **dict(_causes(one, read))}) for one in first]
+    traced = [follow(replace(change, causes={**change.causes, **dict(_causes(change, read))})) for change in first]
     is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
     return replace(comparison, changes=(*traced, *rest), limits=limits)

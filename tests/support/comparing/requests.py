@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from phlareweb.agent.schemas import GARBAGE_COLLECTION
@@ -41,10 +41,16 @@ class Work:
     chance: float = 1
     library: str = "dumps"
     is_collection: bool = False  #: the profiler marks garbage collection only in CPU stacks
+    #: Frames in place of ``library``, as ``package:function`` with spaces between. ``function`` may then be empty.
+    below: str = ""
+    caller: int = 0  #: the line of the function ``view`` that calls ``function``, if it is a helper
 
     @property
     def stack(self) -> tuple[Frame, ...]:
-        return (*_SERVER, (self.function, "/srv/views.py", self.line), (self.library, f"{_PACKAGES}/lib.py", 1))
+        own = (("view", "/srv/views.py", self.caller), (self.function, "/srv/views.py", self.line))
+        below = (frame.split(":") for frame in (self.below or f"lib:{self.library}").split())
+        libraries = ((function, f"{_PACKAGES}/{package}.py", 1) for package, function in below)
+        return (*_SERVER, *own[not self.caller : 2 * bool(self.function)], *libraries)
 
 
 @dataclass(frozen=True)
@@ -104,3 +110,11 @@ def serve(
             profile = Profile(samples, types, period_type, 0, time_ns, _UPLOAD_S * 10**9)
             traffic.profiles.append(((("__name__", name), *process), profile.encode()))
     return durations
+
+
+def report_packages(traffic: Traffic, at_s: int, versions: Mapping[str, str], **labels: str) -> None:
+    """Add the list of imported packages that the first process of a program sends."""
+    samples = [Sample(((f"{name} {version}", f"{_PACKAGES}/{name}", 0),), (1,)) for name, version in versions.items()]
+    profile = Profile(samples, (("packages", "count"),), ("", ""), 0, (traffic.start_ms + 1000 * at_s) * 10**6, 10**9)
+    series = tuple(sorted({"service_name": "shop", **labels}.items()))
+    traffic.profiles.append(((("__name__", "packages"), *series), profile.encode()))

@@ -5,9 +5,18 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
+import pytest
+from ingest.releases.calls.counts import CallCounts
+
+from ingest.cli.comparison_formats import Limit
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
+from ingest.releases.analysis.documents import comparison_document
 from ingest.releases.analysis.summary import functions_named, sentence
+from ingest.releases.comparer import PerCallComparer
 from tests.support.findings.tenant import HEAP, MINUTE_MS, Tenant
+from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
 MIB = 1 << 20
@@ -51,3 +60,22 @@ def test_more_pods_of_the_same_size_and_noise_are_no_change() -> None:
     rng = random.Random(1)
     pods: dict[str, Pod] = {f"web-{at}": (BOTH if at < 3 else AFTER, lambda _: rng.uniform(0, 100)) for at in range(6)}
     assert compared(pods)[0] == "equal"
+
+
+@pytest.mark.parametrize(("limit", "fails"), [(Limit("+", 1), True), (Limit("+", 50), False), (Limit("-", 1), False)])
+def test_the_gate_fails_on_the_growth_of_a_short_run_in_a_long_range(limit: Limit, fails: bool) -> None:
+    tenant = Tenant()
+    for second in range(15):
+        for release, ago, mib in (("1", 2, 400), ("2", 1, 400 + 20 * second)):
+            tenant.add(HEAP, ago - second / 60, {"[anonymous memory]": mib * MIB}, seconds=1, version=release)
+    querier = tenant.querier()
+    left, right = (
+        Selection((TENANT,), (Matcher("version", "=", release),), HEAP, NOW_MS - 24 * 60 * MINUTE_MS, NOW_MS)
+        for release in "12"
+    )
+    comparer = PerCallComparer(querier, CallCounts(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+
+    result = comparison_document(comparer.compare(left, right, 0.01).value, HEAP, 0.01)
+
+    assert (result["verdict"], result["memory"]["points"]) == ("slower", pytest.approx(35, abs=12))
+    assert bool(limit.exceeded(result)) is fails
