@@ -35,6 +35,8 @@ BACKLOG_QUERIES: Final = ProfileType("call_backlog", "backlog_queries", "count",
 BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
+#: What the wall samples of calls were waiting for, see :mod:`ingest.service_stats.wait_reasons`.
+THREAD_STATES: Final = ProfileType("thread_states", "state", "nanoseconds", "", "")
 #: The versions of Python and of the imported distributions, see :mod:`ingest.releases.analysis.upgrades`.
 PACKAGES: Final = ProfileType("packages", "packages", "count", "", "")
 #: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
@@ -49,6 +51,7 @@ MAIN_COUNTS: Final = (
     RUNNING_CALLS,
     DEATHS,
     RUNS,
+    THREAD_STATES,
     PACKAGES,
 )
 COUNT_NAMES: Final = frozenset(main.name for main in MAIN_COUNTS)

@@ -18,6 +18,7 @@ from ingest.profiles.call_types import (
     SAMPLED_CALLS,
     SAMPLED_CPU,
     SAMPLED_WALL,
+    THREAD_STATES,
     WALL_TIME,
 )
 from ingest.profiles.labels.profile_type import ProfileType
@@ -28,6 +29,7 @@ from ingest.querier.types import Selection
 from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration
 from ingest.service_stats.reader import PageReader
 from ingest.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
+from ingest.service_stats.wait_reasons import state_fractions, with_wait_reasons
 
 _EXEMPLAR_STEPS: Final = 1000
 
@@ -51,7 +53,10 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary) -> Ca
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
-    return CallBreakdown(calls, [*split_duration(duration_ns / calls, wall, cpu, sql), *queries], driver_cpu_ns)
+    costs = split_duration(duration_ns / calls, wall, cpu, sql)
+    if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):
+        costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), fractions)
+    return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
 
 
 def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_calls: int | None) -> CallBreakdown:

@@ -41,6 +41,16 @@ class CostKind(StrEnum):
     QUERIES = "queries"  #: a number of queries, which is not part of a row's total
 
 
+class WaitReason(StrEnum):
+    """What a waiting time was spent waiting for."""
+
+    CORE = "core"
+    GIL = "gil"
+    LOCK = "lock"  #: also a pool, a queue or another thread
+    SLEEP = "sleep"
+    UNKNOWN = "unknown"
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class StackCost:
     """The sum of the stacks that have the same line of application code and the same leaf."""
@@ -52,6 +62,7 @@ class StackCost:
     is_in_query: bool = False
     profile: StackProfile | None = None
     stacks: WeightedStacks | None = None  #: with their values in ``profile``, the largest first
+    reason: WaitReason = WaitReason.UNKNOWN
 
     def times(self, factor: float) -> StackCost:
         """Return the cost with its value multiplied."""

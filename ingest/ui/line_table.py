@@ -15,7 +15,7 @@ from ingest.releases.analysis.growth import SiteGrowth, library_name
 from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, WaitReason
 from ingest.ui.figures import shown_number, sign_of
 from ingest.ui.service_scope import ServiceScope
 
@@ -27,6 +27,14 @@ _NAMED_ROWS: Final = {
     OTHER_LINES: ("Smaller lines", ""),
 }
 _KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
+_WAIT_NAMES: Final = {
+    WaitReason.CORE: "waiting for a core",
+    WaitReason.GIL: "waiting for the GIL",
+    WaitReason.LOCK: "waiting for a lock or pool",
+    WaitReason.SLEEP: "sleeping",
+}
+#: A smaller fraction of some waiting is not listed by its reason.
+_MIN_REASON_FRACTION: Final = 0.05
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
@@ -62,7 +70,6 @@ class LineTable:
         named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
         opened = max(named or rows, key=lambda row: max(0, _notable_change(row, least)))
         most = max(row.now.total for row in rows)
-        parts = {kind: sum(row.now.part(kind) for row in rows) for kind in _KIND_NAMES}
         return {
             "titles": self.titles,
             "has_baseline": bool(before),
@@ -74,7 +81,7 @@ class LineTable:
             "upgrades": describe_upgrades(self.upgrades),
             "totals": [self.shown(one) for one in totals],
             "change": self._change(*totals),
-            "parts": self._parts(parts) if self.is_per_call else [],
+            "parts": self._parts([cost for row in rows for cost in row.now.costs]),
         }
 
     def _row(self, row: LineRow, most: float, least: float) -> dict[str, Any]:
@@ -100,7 +107,7 @@ class LineTable:
             "trend": "worse" if change > 0 else "better" if change and self.is_per_call else "",
             "earlier_position": row.before.site.position if row.before.site.line != site.line else "",
             "bar": list(stacked_bar(parts, most)),
-            "parts": self._parts(parts) if self.is_per_call else [],
+            "parts": self._parts(row.now.costs),
             "queries": shown_number(queries) if queries else "",
             "is_repeated": self.is_per_call and bool(queries) and repeated >= _MANY_QUERIES,
             "statements": [self._leaf(leaf) for leaf in statements[:_MAX_LEAVES]],
@@ -137,10 +144,23 @@ class LineTable:
         now, before = (self.shown(value) if value else "–" for value in (values.after, values.before))
         return {"name": values.site.function, "place": place, "value": now, "before": before}
 
-    def _parts(self, parts: Mapping[CostKind, float]) -> list[tuple[str, str, str]]:
-        """Return the kind, name and value of each part, largest first."""
+    def _parts(self, costs: Sequence[StackCost]) -> list[tuple[str, str, str]]:
+        """Return the kind, name and value of each part of a call's time, largest first."""
+        if not self.is_per_call:
+            return []
+        parts = dict.fromkeys(_KIND_NAMES.items(), 0.0)
+        reasons = dict.fromkeys(WaitReason, 0.0)
+        for cost in costs:
+            if cost.kind is CostKind.WAIT:
+                reasons[cost.reason] += cost.value
+            elif cost.kind in _KIND_NAMES:
+                parts[cost.kind, _KIND_NAMES[cost.kind]] += cost.value
+        for reason, value in reasons.items():
+            is_named = reason in _WAIT_NAMES and value >= _MIN_REASON_FRACTION * sum(reasons.values())
+            key = CostKind.WAIT, _WAIT_NAMES[reason] if is_named else _KIND_NAMES[CostKind.WAIT]
+            parts[key] = parts.get(key, 0.0) + value
         ranked = sorted(parts.items(), key=lambda item: -item[1])
-        return [(kind, _KIND_NAMES[kind], self.shown(value)) for kind, value in ranked if value > 0]
+        return [(kind, name, self.shown(value)) for (kind, name), value in ranked if value > 0]
 
     def _change(self, now: float, before: float) -> str:
         return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))

@@ -50,6 +50,8 @@ PEAK = ProfileSchema("memory", (("inuse_peak_space", _BYTES),), _SPACE, is_gauge
 MEMORY_LIMIT = ProfileSchema(
     "memory_limit", (("inuse_limit", "kibibytes"), ("inuse_working_set", "kibibytes")), is_gauge=True
 )
+#: What the wall samples of calls were waiting for, by their innermost frame.
+THREAD_STATES = ProfileSchema("thread_states", (("state", _NS),))
 PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
 #: Never uploaded: the uploader makes ``PACKAGES`` of it.
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))

@@ -13,7 +13,7 @@ const TITLES = new Map(Object.entries({
   'call_failures:failures': 'Failed calls',
   'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
-  'packages:packages': 'Package versions',
+  'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
 }));
 

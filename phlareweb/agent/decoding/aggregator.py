@@ -24,6 +24,7 @@ from phlareweb.agent.decoding.latest_stacks import LatestStacks
 from phlareweb.agent.decoding.ring import CallSlot
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
+from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
@@ -211,7 +212,11 @@ class EventAggregator:
         for event in samples:
             if self._settings.is_wall_clock and event.kind == events.WALL:
                 add_sample(self._profiles[schemas.CPU], key_of(event), event.value, event.weight)
-            if event.kind == events.WALL and event.detail and name_of(event.call) in self._with_tasks:
+            if (
+                event.kind == events.WALL
+                and event.detail & events.WAITS_FOR_TASKS
+                and name_of(event.call) in self._with_tasks
+            ):
                 continue  # the tasks' samples cover this time
             if event.call:
                 by_call_and_cycle[event.call, event.reference].append(event)
@@ -220,6 +225,8 @@ class EventAggregator:
         for chosen in map(most_specific, by_call_and_cycle.values()):
             for event in chosen:
                 self._calls.add_wall_sample(event, key_of(event), event.value // len(chosen), wall)
+                key = state_stack(event), self._calls.labels_of(name_of(event.call))
+                self._profiles[schemas.THREAD_STATES].setdefault(key, [0])[0] += event.value // len(chosen)
 
     def _add_stalls(self, samples: list[SamplerEvent]) -> None:
         for event in samples:

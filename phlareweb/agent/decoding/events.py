@@ -38,7 +38,9 @@ IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
 CPU = 15  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
 CALLER = 16  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
 NATIVE = 17  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
-WALL = 18  #: value: time; count: samples; reference: identifies the sampling cycle; detail: it waits for tasks
+#: value: time; count: samples; reference: identifies the sampling cycle; detail: the bit WAITS_FOR_TASKS and, above it
+#: for a thread in a call, its `enum thread_activity`
+WALL = 18
 TASK = 19  #: as WALL, of a suspended task
 STALL = 20  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
 ALLOCATION = 21  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
@@ -55,6 +57,7 @@ KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS
 #: Consecutive calls, queries and meters without a payload. They are most of a log, and are unpacked in batches.
 _COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUERY, METER, HEADER.size - 8))
 
+WAITS_FOR_TASKS = 1
 #: A bit of the field LABELS: the call began inside that block.
 ENCLOSES_CALL = 1 << 31
 

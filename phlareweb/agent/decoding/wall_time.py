@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS, as_estimate, divide
-from phlareweb.agent.decoding.events import SamplerEvent
+from phlareweb.agent.decoding.events import WAITS_FOR_TASKS, SamplerEvent
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
 from phlareweb.agent.waits import wait_rank
@@ -19,7 +19,7 @@ def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent
     """Of the samples of one call's threads or tasks at one instant, return those that the others wait for."""
     if len(simultaneous) == 1:
         return simultaneous
-    ranks = [wait_rank(event.stack, bool(event.detail)) for event in simultaneous]
+    ranks = [wait_rank(event.stack, bool(event.detail & WAITS_FOR_TASKS)) for event in simultaneous]
     best = max(ranks)
     return [event for event, rank in zip(simultaneous, ranks, strict=True) if rank == best]
 

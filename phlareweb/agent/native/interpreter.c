@@ -120,7 +120,8 @@ enum thread_activity activity_of(pid_t tid) {
     if (!read_thread_file(tid, "/syscall", text, sizeof text - 1)) return ACTIVITY_UNKNOWN;
     /* "running", "-1 ..." during a page fault, or the number of a system call and its arguments. */
     if (text[0] == 'r' || text[0] == '-') return ACTIVITY_RUNNABLE;
-    if (strtol(text, &end, 10) != SYS_futex) return ACTIVITY_SLEEPS;
+    long number = strtol(text, &end, 10);
+    if (number != SYS_futex) return number == SYS_clock_nanosleep ? ACTIVITY_WAITS_FOR_TIMER : ACTIVITY_SLEEPS;
     return strtoul(end, NULL, 16) - runtime_address < runtime_size ? ACTIVITY_WAITS_FOR_GIL : ACTIVITY_WAITS_ON_FUTEX;
 }
 

@@ -62,6 +62,7 @@ unsigned long native_id_of(PyThreadState *state);
 
 enum thread_activity {
     ACTIVITY_UNKNOWN, ACTIVITY_RUNNABLE, ACTIVITY_WAITS_FOR_GIL, ACTIVITY_WAITS_ON_FUTEX, ACTIVITY_SLEEPS,
+    ACTIVITY_WAITS_FOR_TIMER,
 };
 enum thread_activity activity_of(pid_t tid);
 enum thread_activity activity_or_state_of(pid_t tid);

@@ -58,7 +58,8 @@ static bool is_in_callback(const struct loop *loop, uintptr_t context) {
 static void add_blocked_time(struct callback *callback, const struct callback *now, enum thread_activity activity) {
     int64_t elapsed_ns = now->seen_at - callback->seen_at, cpu_ns = now->cpu_ns - callback->cpu_ns, waited_ns = 0;
     if (elapsed_ns > 2 * period_ns) elapsed_ns = Py_MAX(period_ns, cpu_ns); /* the process may have been stopped */
-    if (activity == ACTIVITY_SLEEPS || activity == ACTIVITY_WAITS_ON_FUTEX) waited_ns = elapsed_ns;
+    if (activity == ACTIVITY_SLEEPS || activity == ACTIVITY_WAITS_FOR_TIMER || activity == ACTIVITY_WAITS_ON_FUTEX)
+        waited_ns = elapsed_ns;
     /* The holder of the GIL may be waiting for a core, so only the CPU time of the other threads counts. */
     if (activity == ACTIVITY_WAITS_FOR_GIL) waited_ns = now->process_cpu_ns - callback->process_cpu_ns - cpu_ns;
     callback->elapsed_ns += elapsed_ns;

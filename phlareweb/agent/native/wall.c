@@ -32,6 +32,7 @@ static void sample_thread(struct thread *thread, int64_t previous_cycle, int64_t
     event->value = elapsed_ns;
     event->count = 1;
     event->detail = is_waiting_for_tasks(thread, event->call.id);
+    if (event->call.id) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
     event->reference = (uint64_t)now;
     *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .is_logged = true, .has_call = event->call.id};
 }

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable
 
 import pytest
-from ingest.releases.calls.counts import CallCounts
 
+from ingest.calls.reader import CallReader
 from ingest.cli.comparison_formats import Limit
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
@@ -73,7 +73,7 @@ def test_the_gate_fails_on_the_growth_of_a_short_run_in_a_long_range(limit: Limi
         Selection((TENANT,), (Matcher("version", "=", release),), HEAP, NOW_MS - 24 * 60 * MINUTE_MS, NOW_MS)
         for release in "12"
     )
-    comparer = PerCallComparer(querier, CallCounts(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
 
     result = comparison_document(comparer.compare(left, right, 0.01).value, HEAP, 0.01)
 

@@ -1,0 +1,76 @@
+"""Divides the waiting time of each line by what it waited for.
+
+With each wall sample of a call, the profiler asks the kernel for the thread's state. A thread is *runnable* while it
+runs, is queued for a core, or is throttled by its cgroup. Runnable time that is not CPU time was spent without a core.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.stacks.call_sites import CallSite, node_sites
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.service_stats.stack_costs import CostKind, StackCost, WaitReason
+
+_REASONS: Final = {
+    "[runnable]": WaitReason.CORE,
+    "[GIL]": WaitReason.GIL,
+    "[lock]": WaitReason.LOCK,
+    "[sleep]": WaitReason.SLEEP,
+}
+
+#: For each innermost frame of the wall samples, the fraction of its time in each state.
+StateFractions = Mapping[CallSite, Mapping[WaitReason, float]]
+
+
+def state_fractions(states: StackProfile) -> StateFractions:
+    """Read a profile of the type ``THREAD_STATES``."""
+    symbols, leaves = states.symbols, np.flatnonzero(states.node_self)
+    frames = node_sites(symbols, symbols.node_parent[leaves].astype(np.int64))
+    sums: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
+    for frame, state, value in zip(frames, node_sites(symbols, leaves), states.node_self[leaves].tolist(), strict=True):
+        sums[frame][_REASONS.get(state.function, WaitReason.UNKNOWN)] += value
+    return {
+        frame: {reason: value / sum(values.values()) for reason, value in values.items()}
+        for frame, values in sums.items()
+    }
+
+
+def with_wait_reasons(
+    costs: Sequence[StackCost], wall: Iterable[StackCost], fractions: StateFractions
+) -> list[StackCost]:
+    """Split the waiting in a result of ``split_duration``. The sums by line, leaf and kind do not change.
+
+    ``wall`` has the wall samples that the waiting was derived from, without those of measured queries.
+    """
+    sampled: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
+    for cost in wall:
+        for reason, fraction in fractions.get(cost.leaf, {}).items():
+            sampled[cost.line][reason] += fraction * cost.value
+    waiting: dict[CallSite, float] = defaultdict(float)
+    for cost in costs:
+        if cost.kind is CostKind.WAIT:
+            waiting[cost.line] += cost.value
+        elif cost.kind is CostKind.CPU:
+            sampled[cost.line][WaitReason.CORE] -= cost.value
+    shares = {line: _shares(sampled[line], total) for line, total in waiting.items() if total > 0}
+    split = []
+    for cost in costs:
+        if cost.kind is CostKind.WAIT and cost.line in shares:
+            split += [replace(cost, value=cost.value * share, reason=reason) for reason, share in shares[cost.line]]
+        else:
+            split.append(cost)
+    return split
+
+
+def _shares(sampled: Mapping[WaitReason, float], waiting: float) -> list[tuple[WaitReason, float]]:
+    """Return the fractions of a line's waiting. The samples may explain less than all of it, or by chance more."""
+    known = {reason: value for reason, value in sampled.items() if value > 0 and reason is not WaitReason.UNKNOWN}
+    whole = max(waiting, sum(known.values()))
+    known[WaitReason.UNKNOWN] = whole - sum(known.values())
+    return [(reason, value / whole) for reason, value in known.items() if value > 0]

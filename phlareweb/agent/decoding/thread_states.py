@@ -1,0 +1,25 @@
+"""Tells from a wall sample of a call what its thread or task was waiting for."""
+
+from __future__ import annotations
+
+from phlareweb.agent.decoding.events import TASK, SamplerEvent
+from phlareweb.agent.delivery.profiles import Stack
+
+_RUNNABLE, _GIL, _LOCK, _SLEEP, _OTHER = "[runnable]", "[GIL]", "[lock]", "[sleep]", "[other]"
+#: By the values of ``enum thread_activity`` in native/interpreter.h.
+_OF_THREAD = (_OTHER, _RUNNABLE, _GIL, _LOCK, _OTHER, _SLEEP)
+#: The kernel knows nothing of a suspended task or greenlet, but it can be suspended in these only for one reason.
+_SLEEP_FILES = ("/asyncio/tasks.py", "/gevent/hub.py")
+_LOCK_FILES = ("/asyncio/locks.py", "/asyncio/queues.py", "/gevent/thread.py", "/threading.py")
+
+
+def state_stack(event: SamplerEvent) -> Stack:
+    """Return the stack of a sample in ``schemas.THREAD_STATES``: its state, called from its innermost frame."""
+    name, file, _ = event.stack[0] if event.stack else ("", "", 0)
+    if event.kind != TASK:
+        state = _OF_THREAD[event.detail >> 1]
+    elif name == "sleep" and file.endswith(_SLEEP_FILES):
+        state = _SLEEP
+    else:
+        state = _LOCK if file.endswith(_LOCK_FILES) else _OTHER
+    return (state, "", 0), *event.stack[:1]
