@@ -116,17 +116,18 @@ def _growths(change: HandlerChange) -> Iterator[tuple[Measure, Growth]]:
     """Yield the library functions that say more than the lines do."""
     named: set[CallSite] = set()
     lines = dict(_time_causes(change))
+    has_upgrade = any(cause.growth and cause.growth.upgrade for cause in change.causes.values())
     for measure in measures_of(*MeasureKind):
         if (cause := change.causes.get(measure)) and (growth := cause.growth) and growth.origin.site not in named:
             is_deeper = measure in lines and growth.deepest.site.function != cause.detail
-            if growth.upgrade or cause.site == NO_SITE or is_deeper:
+            if growth.upgrade or (not has_upgrade and (cause.site == NO_SITE or is_deeper)):
                 named.add(growth.origin.site)
                 yield measure, growth
 
 
 def _describe_growth(growth: Growth, measure: Measure, noun: str, escape: Escape) -> str:
     origin, deepest = growth.origin, growth.deepest
-    subject = escape(origin.site.function) if growth.upgrade else _library_function(origin.site, escape)
+    subject = escape(_short_name(origin.site)) if growth.upgrade else _library_function(origin.site, escape)
     if MEASURE_TABLE[measure].kind is MeasureKind.COUNT:
         added = _number(origin.added) + MEASURE_TABLE[measure].suffix
     else:
@@ -137,7 +138,12 @@ def _describe_growth(growth: Growth, measure: Measure, noun: str, escape: Escape
 
 
 def _library_function(site: CallSite, escape: Escape) -> str:
-    return escape(f"{site.function} ({library_name(site)})")
+    return escape(f"{_short_name(site)} ({library_name(site)})")
+
+
+def _short_name(site: CallSite) -> str:
+    """Return a library function without the functions that it is nested in, of which factories have many."""
+    return site.function.rpartition(".<locals>.")[2]
 
 
 def _is_template(site: CallSite) -> bool:

@@ -18,9 +18,11 @@ from ingest.releases.analysis.thresholds import (
     MAX_SAME_LINE_MISMATCH,
     MIN_CAUSE_FRACTION,
     MIN_SHARED_GROWTH_FRACTION,
+    MIN_UNEVEN_GROWTH_FACTOR,
     MOVED_LINE_PENALTY,
     NEW_FUNCTION_FRACTION,
     PASS_THROUGH_FRACTION,
+    STEEPEST_GROWTH_FRACTION,
 )
 from ingest.releases.analysis.upgrades import Upgrade, upgrade_of
 
@@ -49,7 +51,7 @@ class SiteGrowth(NamedTuple):
 class Growth(NamedTuple):
     """The library functions that explain a growth."""
 
-    origin: SiteGrowth  #: the function of ``upgrade``, or else where new work begins, or else ``deepest``
+    origin: SiteGrowth  #: the function of ``upgrade``, or else where new or grown work begins, or else ``deepest``
     deepest: SiteGrowth  #: the deepest function that accounts for most of the growth
     upgrade: Upgrade | None = None  #: set if the growth is blamed on it
 
@@ -87,8 +89,21 @@ class GrowthPath(NamedTuple):
         for suspect in self._suspects(new_at, is_own_call, is_work):
             if upgrade := upgrade_of(suspect.site.file, upgrades):
                 return Growth(suspect, self.functions[-1], upgrade)
-        is_inside = new_at is not None and (new_at > 0 or not is_own_call)
-        return Growth(self.functions[new_at or 0] if is_inside else self.functions[-1], self.functions[-1])
+        if not is_own_call:
+            return Growth(self._steepest if new_at is None else self.functions[new_at], self.functions[-1])
+        return Growth(self.functions[new_at or -1], self.functions[-1])
+
+    @property
+    def _steepest(self) -> SiteGrowth:
+        """The outermost function that grew by nearly the largest factor. No function may be new.
+
+        Without a line of application code, it says which part of a framework's work the deepest function belongs to.
+        """
+        factors = [function.added / function.before for function in self.functions]
+        if max(factors) < MIN_UNEVEN_GROWTH_FACTOR * (self.after - self.before) / self.before:
+            return self.functions[-1]
+        least = STEEPEST_GROWTH_FRACTION * max(factors)
+        return next(function for function, factor in zip(self.functions, factors, strict=True) if factor >= least)
 
     def _suspects(self, new_at: int | None, is_own_call: bool, is_work: bool) -> Sequence[SiteGrowth]:
         """Return the functions whose upgrade would explain the growth, the likeliest first."""
@@ -104,7 +119,7 @@ class GrowthPath(NamedTuple):
         rest_growth = (self.after - deepest.after) / (self.before - deepest.before) - 1
         if rest_growth >= MIN_SHARED_GROWTH_FRACTION * deepest.added / deepest.before:
             return []  # more calls, more data or a slower machine
-        return self.functions[::-1] if is_own_call else [deepest]
+        return self.functions[::-1] if is_own_call else [self._steepest, deepest]
 
 
 def library_name(site: CallSite) -> str:

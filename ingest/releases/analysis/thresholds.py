@@ -209,6 +209,8 @@ MIN_UNEVEN_GROWTH_FACTOR: Final = 1.5
 REPORTED_WAIT_FRACTION: Final = 0.8
 #: A library function counts as new if it used to cost less than this fraction. A first call may have run it.
 NEW_FUNCTION_FRACTION: Final = 0.01
+#: Grown work begins in the outermost function whose relative growth is this fraction of the largest one below it.
+STEEPEST_GROWTH_FRACTION: Final = 0.75
 #: Two lines are taken for one that an edit has moved if their values differ by less than the difference of these
 #: fractions: the first is added to the mismatch of different line numbers, the second caps that of equal numbers.
 MOVED_LINE_PENALTY: Final = 0.1

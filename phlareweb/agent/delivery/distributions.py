@@ -12,9 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from phlareweb.agent.delivery.processes import ProfiledProcess
 from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.source_files import file_permissions_of
+from phlareweb.agent.delivery.protocol import ProcessMessage
+from phlareweb.agent.delivery.source_files import SourceRequest, file_permissions_of
 from phlareweb.agent.schemas import PACKAGES
 
 #: The list is sent again after this time, so that any range of a release has it. The server relies on this value.
@@ -40,7 +40,9 @@ def find_distributions(modules: Collection[str], folders: Sequence[str]) -> Iter
             entries = os.listdir(folder) if missing else []
         except (OSError, ValueError):
             continue
-        stems = {entry.partition(".")[0] for entry in entries if "." not in entry or entry.endswith((".py", ".so"))}
+        stems = {entry.partition(".")[0] for entry in entries if entry.endswith((".py", ".so"))}
+        # The folder of a console script has scripts that are named after their packages.
+        stems |= {entry for entry in missing.intersection(entries) if os.path.isdir(f"{folder}/{entry}")}
         if installed := [match for entry in entries if (match := _METADATA_FOLDER.fullmatch(entry))]:
             yield from _providers(missing & stems, folder, installed)
         # A folder without `__init__.py` is part of a namespace, or no package at all.
@@ -104,25 +106,25 @@ class PackageInventories:
     def __init__(self) -> None:
         self._inventories: dict[Hashable, _Inventory] = {}
 
-    def add(self, process: ProfiledProcess, imports: ProcessProfile) -> None:
+    def add(self, sender: ProcessMessage, source: SourceRequest, imports: ProcessProfile) -> None:
         """Add the distributions of a profile of ``schemas.IMPORTS``."""
-        inventory = self._inventories.setdefault(_release_of(process), _Inventory())
+        inventory = self._inventories.setdefault(_release_of(sender), _Inventory())
         by_environment: dict[tuple[tuple[str, str], ...], set[str]] = {}
         for stack, labels in imports.samples:
             by_environment.setdefault(labels, set()).update(module for module, _, _ in stack)
         versions = dict(inventory.versions)
         for ((_, python), *folders), modules in by_environment.items():
             versions["Python", ""] = python
-            with suppress(OSError), file_permissions_of(process.source.uid, process.source.gid):
+            with suppress(OSError), file_permissions_of(source.uid, source.gid):
                 for name, version, path in find_distributions(modules, [folder for _, folder in folders]):
                     if (name, path) in versions or len(versions) < _MAX_DISTRIBUTIONS:
                         versions[name, path] = version
         if versions != inventory.versions:
             inventory.versions, inventory.due = versions, 0.0
 
-    def take(self, process: ProfiledProcess, beside: ProcessProfile, now: float) -> list[ProcessProfile]:
+    def take(self, sender: ProcessMessage, beside: ProcessProfile, now: float) -> list[ProcessProfile]:
         """Return the profile of a process's release, with the times of ``beside``, if it is due to be sent."""
-        inventory = self._inventories.get(_release_of(process))
+        inventory = self._inventories.get(_release_of(sender))
         if inventory is None or now < inventory.due:
             return []
         inventory.due = now + REPEAT_SECONDS
@@ -130,6 +132,5 @@ class PackageInventories:
         return [beside._replace(schema=PACKAGES, samples={((frame,), ()): [1] for frame in frames})]
 
 
-def _release_of(process: ProfiledProcess) -> Hashable:
-    message = process.message
+def _release_of(message: ProcessMessage) -> Hashable:
     return message.destination, message.service, message.labels, message.detected_labels

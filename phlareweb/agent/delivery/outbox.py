@@ -69,7 +69,7 @@ class Outbox:
         """Add profiles to the next upload. Gauges must contain the sampled heap only."""
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
         for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
-            self._packages.add(process, imports)
+            self._packages.add(process.message, process.source, imports)
         profiles = [
             profile for profile in profiles if not (profile.schema.is_gauge or profile.schema == schemas.IMPORTS)
         ]
@@ -210,7 +210,7 @@ class Outbox:
             by_process[labels].append((profile, system_names))
         for labels, profiles in by_process.items():
             sender, encoded = window.senders[labels].message, []
-            packages = self._packages.take(window.senders[labels], profiles[0][0], time.monotonic())
+            packages = self._packages.take(sender, profiles[0][0], time.monotonic())
             for profile, system_names in [*profiles, *((profile, {}) for profile in packages)]:
                 all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))

@@ -9,7 +9,6 @@ from importlib import metadata
 from pathlib import Path
 
 from phlareweb.agent.delivery.distributions import REPEAT_SECONDS, PackageInventories, find_distributions
-from phlareweb.agent.delivery.processes import ProfiledProcess
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 from phlareweb.agent.delivery.source_files import SourceRequest
@@ -46,16 +45,16 @@ def test_each_part_of_a_namespace_has_its_own_distribution(tmp_path: Path) -> No
     ]
 
 
-def test_a_module_of_the_project_hides_an_installed_one(tmp_path: Path) -> None:
+def test_a_module_of_the_project_hides_an_installed_one_but_a_script_does_not(tmp_path: Path) -> None:
     (tmp_path / "yaml.py").touch()
+    (tmp_path / "celery").touch()
 
-    assert list(find_distributions(["yaml"], [str(tmp_path), SITE])) == []
+    assert [name for name, _, _ in find_distributions(["yaml", "celery"], [str(tmp_path), SITE])] == ["celery"]
 
 
 def test_a_release_is_reported_once_per_interval_with_the_versions_that_it_imported(tmp_path: Path) -> None:
-    def process(pid: int) -> ProfiledProcess:
-        message = ProcessMessage(pid, 1, Destination("", "", "", 15), "shop", (), [], Request.NOTHING)
-        return ProfiledProcess(message, SourceRequest(0, os.geteuid(), os.getegid()), None, 0)
+    def process(pid: int) -> ProcessMessage:
+        return ProcessMessage(pid, 1, Destination("", "", "", 15), "shop", (), [], Request.NOTHING)
 
     def imports(module: str) -> ProcessProfile:
         labels = ("python", "3.12.1"), ("folder", str(tmp_path))
@@ -67,11 +66,11 @@ def test_a_release_is_reported_once_per_interval_with_the_versions_that_it_impor
 
     install(tmp_path, "cart-1.0.dist-info", "cart/__init__.py")
     install(tmp_path, "tax-2.0.dist-info", "tax/__init__.py")
-    inventories = PackageInventories()
-    inventories.add(process(1), imports("cart"))
+    inventories, source = PackageInventories(), SourceRequest(0, os.geteuid(), os.getegid())
+    inventories.add(process(1), source, imports("cart"))
     (tmp_path / "cart-1.0.dist-info").rename(tmp_path / "cart-1.1.dist-info")
 
     assert [reported(2, 10), reported(1, 11)] == [["Python 3.12.1", "cart 1.0"], []]
     assert reported(1, 10 + REPEAT_SECONDS) == ["Python 3.12.1", "cart 1.0"]
-    inventories.add(process(2), imports("tax"))
+    inventories.add(process(2), source, imports("tax"))
     assert reported(1, 11 + REPEAT_SECONDS) == ["Python 3.12.1", "cart 1.0", "tax 2.0"]
