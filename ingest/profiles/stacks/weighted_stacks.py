@@ -60,7 +60,8 @@ class StackIndex:
 
     def callers(self, own_nodes: I64) -> list[tuple[CallSite, ...]]:
         """Return the lines of application code that lead to each of some nodes of application code, nearest first."""
-        levels, nodes = [], own_nodes
+        levels: list[list[CallSite]] = []
+        nodes = own_nodes
         while len(levels) < _MAX_CALLERS and (nodes := self.own[self.symbols.node_parent[nodes]]).any():
             levels.append(node_sites(self.symbols, nodes))
         chains = zip(*levels, strict=True) if levels else [()] * len(own_nodes)

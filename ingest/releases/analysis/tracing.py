@@ -80,7 +80,11 @@ def with_causes(
     if not comparison.changes:
         return comparison
     first, rest = comparison.changes[:_MAX_TRACED], comparison.changes[_MAX_TRACED:]
-    traced = [follow(replace(change, causes={**change.causes, **dict(_causes(change, read))})) for change in first]
+    scripts = {script.handler for script in comparison.scripts}
+    traced = [
+        follow(replace(change, causes={**change.causes, **dict(_causes(change, read, change.handler in scripts))}))
+        for change in first
+    ]
     is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
     return replace(comparison, changes=(*traced, *rest), limits=limits)
@@ -136,7 +140,7 @@ def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: Stac
     return replace(one, causes={**one.causes, Measure.DURATION: cause_at(site, waits)}) if site else one
 
 
-def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Cause]]:
+def _causes(one: HandlerChange, read: StackReader, is_script: bool) -> Iterator[tuple[Measure, Cause]]:
     grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION, *one.causes}
     for measure in sorted(measure for measure in grown if MEASURE_TABLE[measure].counted_by not in grown):
         before, after = read(one.handler, measure)
@@ -144,7 +148,8 @@ def _causes(one: HandlerChange, read: StackReader) -> Iterator[tuple[Measure, Ca
         if measure is Measure.FAILURES:
             cause = failure_cause(before, after)
         else:
-            before, after = without_imports(before), without_imports(after)
+            if not is_script:  # every run of a script imports its modules again
+                before, after = without_imports(before), without_imports(after)
             site = grown_line(
                 before,
                 after,
