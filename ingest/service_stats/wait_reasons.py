@@ -70,7 +70,7 @@ def with_wait_reasons(
 
 def _shares(sampled: Mapping[WaitReason, float], waiting: float) -> list[tuple[WaitReason, float]]:
     """Return the fractions of a line's waiting. The samples may explain less than all of it, or by chance more."""
-    known = {reason: value for reason, value in sampled.items() if value > 0 and reason is not WaitReason.UNKNOWN}
+    known = {reason: max(value, 0.0) for reason, value in sampled.items()} | {WaitReason.UNKNOWN: 0.0}
     whole = max(waiting, sum(known.values()))
     known[WaitReason.UNKNOWN] = whole - sum(known.values())
     return [(reason, value / whole) for reason, value in known.items() if value > 0]
