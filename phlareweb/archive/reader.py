@@ -34,8 +34,8 @@ class ArchiveFilter:
 class Archive:
     """Stored data as DuckDB views, with replicas deduplicated.
 
-    The views for profiles are ``profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``, ``series``, ``blocks``
-    and ``locations``. The views for metrics are ``metrics`` and ``histograms``.
+    The views for profiles are ``profiles``, ``whole_profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``,
+    ``series``, ``blocks`` and ``locations``. The views for metrics are ``metrics`` and ``histograms``.
     """
 
     def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
@@ -151,11 +151,12 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
     all_rows = " UNION ALL ".join(rows).format(range=_in_range(wanted))
+    connection.execute(views.WHOLE_PROFILES.format(rows=all_rows))
     if labelled:
         connection.execute(views.LABELLED_ROWS.format(rows=all_rows))
         connection.execute(views.LABELLED_PROFILES)
     else:
-        connection.execute(views.PROFILES.format(rows=all_rows))
+        connection.execute(views.PROFILES)
     with_sets = [part for part in parts if part.block.has_label_sets]
     connection.register("rows_with_label_sets", dataset(place, "profiles", with_sets))
     connection.execute(views.SERIES)

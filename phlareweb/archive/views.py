@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from typing import Final
 
-#: One row per profile and sample type. ``{rows}`` is a subquery for the deduplicated rows of the files.
-PROFILES: Final = """
-CREATE VIEW profiles AS
+#: One row per stored profile and sample type, with all its sample groups. ``{rows}`` is a subquery for the
+#: deduplicated rows of the files.
+WHOLE_PROFILES: Final = """
+CREATE VIEW whole_profiles AS
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
        p.duration_ns, p.period, p.total_value, p.profile_id, p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
 FROM ({rows}) p JOIN senders s USING (block, series_index)
 """
+
+PROFILES: Final = "CREATE VIEW profiles AS FROM whole_profiles"
 
 #: The rows of the files if blocks have label sets, with the span and trace id of each sample.
 #:
@@ -31,33 +34,32 @@ FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
 
 #: Like ``PROFILES``, if blocks have label sets: each sample group is a profile. Its id is derived as in
 #: ``ingest.profiles.labels.sample_labels``. ``firsts`` has the position of each group's first sample. Groups are not
-#: empty.
+#: empty. It is NULL in a row with only one group, which needs no splitting.
 LABELLED_PROFILES: Final = """
 CREATE VIEW profiles AS
 WITH bounded AS (
-    SELECT *, list_where(
+    SELECT *, CASE WHEN len(label_set_sizes) > 1 THEN list_where(
         generate_series(1, list_sum(label_set_sizes)::BIGINT),
-        flatten(list_transform(label_set_sizes, lambda size: list_resize([true], size, false)))) AS firsts
+        flatten(list_transform(label_set_sizes, lambda size: list_resize([true], size, false)))) END AS firsts
     FROM labelled_rows
 ),
 numbered AS (
     SELECT *, unnest(coalesce(label_set_ids, [0])) AS label_set_id, generate_subscripts(label_set_ids, 1) AS number
     FROM bounded
 ),
-located AS (
-    SELECT *, coalesce(firsts[number], 1) AS first, coalesce(label_set_sizes[number], len("values")) AS size,
-           range(first, first + size) AS positions
-    FROM numbered
-),
+located AS (SELECT *, range(firsts[number], firsts[number] + label_set_sizes[number]) AS positions FROM numbered),
 grouped AS (
     SELECT block, series_index, label_set_id, profile_id, time_ns, duration_ns, period,
-           list_select(stack_ids, positions) AS stack_ids, list_select("values", positions) AS "values",
-           list_select(span_ids, positions) AS span_ids, list_select(trace_ids, positions) AS trace_ids
+           coalesce(list_sum(list_select("values", positions))::BIGINT, total_value) AS total_value,
+           coalesce(list_select(stack_ids, positions), stack_ids) AS stack_ids,
+           coalesce(list_select("values", positions), "values") AS "values",
+           coalesce(list_select(span_ids, positions), span_ids) AS span_ids,
+           coalesce(list_select(trace_ids, positions), trace_ids) AS trace_ids
     FROM located
 )
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
-       p.duration_ns, p.period, list_sum(p."values")::BIGINT AS total_value,
-       xor(p.profile_id::BIT, s.id_mask)::BLOB AS profile_id, p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
+       p.duration_ns, p.period, p.total_value, xor(p.profile_id::BIT, s.id_mask)::BLOB AS profile_id, p.block,
+       p.stack_ids, p."values", p.span_ids, p.trace_ids
 FROM grouped p JOIN labelled_series s USING (block, series_index, label_set_id)
 """
 
@@ -122,12 +124,13 @@ FROM labelled_series JOIN indexes USING (block, series_index, label_set_id)
 
 #: One row per gauge profile, with the duration for which its value applies, in nanoseconds. This reimplements
 #: ``ingest.profiles.gauges`` in SQL, because archives are read without NumPy. A test compares the two.
+#: Gauges have no label sets, so their rows need no splitting.
 GAUGES: Final = """
 CREATE VIEW gauges AS
 WITH measured AS (
     SELECT tenant, service_name, profile_type, type, labels, time, time_ns, duration_ns, total_value, profile_id, block,
            stack_ids, "values"
-    FROM profiles
+    FROM whole_profiles
     WHERE regexp_full_match(replace(lower(type), '-', '_'),
         'heap_space|live|objects|space|thread|threadcreate|threads|(goroutine|heap_live|in_use|inuse|live_).*')
 ),

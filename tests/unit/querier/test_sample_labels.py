@@ -268,6 +268,7 @@ def test_sql_views_show_each_group_as_a_profile(blocks, tmp_path):
         (tmp_path, "SELECT labels::TEXT, time_ns, duration_ns, total_value FROM profiles"),
         (tmp_path, "SELECT labels, time, functions, value, span_id, trace_id FROM samples NATURAL JOIN stacks"),
         (new, "SELECT labels, rows, min_time_ns, max_time_ns FROM series"),
+        (tmp_path, "SELECT time_ns, profile_type, sum(total_value) FROM whole_profiles GROUP BY ALL"),
         (new, "SELECT series_index FROM series"),
         (new, "SELECT labels, time, list_sort(p.values), len(stack_ids) FROM profiles p"),
     ):
