@@ -52,6 +52,15 @@ def with_zeros(counted: CountedCalls) -> CountedCalls:
     return replace(counted, series=tuple(series))
 
 
+def by_route(counted: CountedCalls) -> CountedCalls:
+    """Give all methods and variants of a route the same handler."""
+    series = (
+        replace(line, handler=line.handler and Handler(line.handler.label, line.handler.name))
+        for line in counted.series
+    )
+    return replace(counted, series=tuple(series))
+
+
 def summary_of(series: Sequence[CallSeries]) -> CallSummary:
     """Sum some series over the steps that their call counts cover."""
     summary = CallSummary(0.0)

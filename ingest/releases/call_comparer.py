@@ -67,14 +67,18 @@ class CallComparer:
         log: QueryLog,
         selections: Sequence[Selection],
         counted: Sequence[CountedCalls],
+        by_method: bool = True,
     ) -> None:
-        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with all measures."""
+        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with all measures.
+
+        Without ``by_method``, the methods and variants of a route are judged together.
+        """
         assert selections[1].profile_type is not None
         self._querier, self._calls, self._log = querier, calls, log
         self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
         # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
         differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
-        self._ignored = dict.fromkeys(differing & {LABEL_METHOD, LABEL_VARIANT}, "")
+        self._ignored = {name: "" for name in (LABEL_METHOD, LABEL_VARIANT) if name in differing or not by_method}
         self._known = {one.handler for side in counted for one in side.series if one.handler is not None}
         self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
         numbers = {one: at for at, one in enumerate(self._handlers)}

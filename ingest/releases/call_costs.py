@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.calls.cost_table import by_handler, cost_rows, summary_of, with_zeros
+from ingest.calls.cost_table import by_handler, by_route, cost_rows, summary_of, with_zeros
 from ingest.calls.denominator import Denominator, denominator_of
 from ingest.calls.measures import Measure
 from ingest.calls.notes import coverage_notes, source_notes, total_cost
@@ -58,8 +58,11 @@ class CallCosts:
         self._calls = calls
         self._releases = releases
 
-    def table(self, sel: Selection, release_label: str) -> QueryResult[CallTable]:
-        """Return the cost-per-call table. ``sel`` must select the CPU time of one service."""
+    def table(self, sel: Selection, release_label: str, by_method: bool = True) -> QueryResult[CallTable]:
+        """Return the cost-per-call table. ``sel`` must select the CPU time of one service.
+
+        Without ``by_method``, each route has one row.
+        """
         log = QueryLog()
         counted = with_zeros(self._counted(sel, (release_label,) if release_label else (), list(Measure), log))
         if counted.source is CallSource.NONE:
@@ -68,7 +71,7 @@ class CallCosts:
             counted.source,
             counted.start_ms,
             counted.end_ms,
-            rows=cost_rows(counted, self._period(sel, counted, log)),
+            rows=cost_rows(counted if by_method else by_route(counted), self._period(sel, counted, log)),
             cpu_ns=total_cost(counted.series),
             outside_ns=total_cost(line for line in counted.series if line.handler is None),
             notes=(*source_notes(counted), *coverage_notes(counted)),
@@ -79,7 +82,7 @@ class CallCosts:
                 matcher for matcher in sel.matchers if matcher.name in (*counted.process_labels, release_label)
             )
             if releases := log.value(self._releases.of(replace(sel, matchers=of_process), release_label)):
-                table = self._with_release(table, sel, counted, release_label, releases[-1], log)
+                table = self._with_release(table, sel, counted, release_label, releases[-1], by_method, log)
         return log.result(table)
 
     def denominator(self, sel: Selection) -> QueryResult[Denominator]:
@@ -111,7 +114,14 @@ class CallCosts:
         return log.value(self._querier.periods(read, ())).get((), estimate)
 
     def _with_release(
-        self, table: CallTable, sel: Selection, counted: CountedCalls, label: str, release: Release, log: QueryLog
+        self,
+        table: CallTable,
+        sel: Selection,
+        counted: CountedCalls,
+        label: str,
+        release: Release,
+        by_method: bool,
+        log: QueryLog,
     ) -> CallTable:
         """Add each handler's costs before and after ``release``, with the verdict."""
         sides, selections = [], []
@@ -124,7 +134,8 @@ class CallCosts:
             matchers = (*sel.matchers, Matcher(label, "=", value))
             sides.append(replace(counted, series=series))
             selections.append(replace(sel, matchers=matchers, start_ms=start_ms, end_ms=end_ms))
-        comparer = CallComparer(self._querier, self._calls, log, selections, sides)
+        comparer = CallComparer(self._querier, self._calls, log, selections, sides, by_method)
+        sides = sides if by_method else list(map(by_route, sides))
         changes, notes = _changes(sides, comparer.compare(SMALLEST_CHANGE, finds_causes=False))
         rows = tuple(replace(row, change=changes.get(Handler(*row.key))) for row in table.rows)
         return replace(table, rows=rows, release=release, notes=(*table.notes, *notes))

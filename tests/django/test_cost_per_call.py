@@ -93,6 +93,22 @@ def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(
             assert SEARCH.name not in page
 
 
+def test_the_methods_of_a_route_are_summed_on_request(tmp_path: Path) -> None:
+    read, before, after = (
+        Route("/cart", 1, *costs) for costs in ((20, 0, 0, "GET"), (30, 0, 2, "POST"), (90, 0, 9, "POST"))
+    )
+    traffic = Traffic(START_MS).run((0, 900), [read, before], version="1").run((900, 1800), [read, after], version="2")
+    calls = traffic.calls("/cart")
+    with stored(traffic, tmp_path) as deployment:
+        assert [row["method"] for row in get(deployment, "calls", query=SHOP)["handlers"]] == ["POST", "GET"]
+        [row] = get(deployment, "calls", query=SHOP, by_method="false")["handlers"]
+    assert (row["name"], row["method"], row["per_call"]["calls"]) == ("/cart", "", len(calls))
+    assert row["per_call"]["cpu_ns"] == pytest.approx(1e6 * fmean(call.cpu_ms for call in calls))
+    later = traffic.calls("/cart", '{version="2"}')
+    assert row["change"]["after"]["queries"] == pytest.approx(fmean(call.route.queries for call in later))
+    assert row["change"]["verdict"] == "slower"
+
+
 def test_a_route_with_hardly_any_cpu_time_gets_no_verdict() -> None:
     traffic = Traffic().run((0, 1200), [SEARCH, Route("/ping", 0.2, 2)], version="1.4")
     querier, counts = traffic.run((1200, 2400), [SEARCH, Route("/ping", 0.2, 0.2)], version="1.5").stored()

@@ -28,6 +28,10 @@ _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 class CallsQuery(shapes.SelectorQuery):
     """A query for the CPU time of one service."""
 
+    by_method = serializers.BooleanField(
+        default=True, help_text="With `false`, each route has one entry, which sums its methods and variants."
+    )
+
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
         attrs["profile_type"] = attrs["profile_type"] or CPU_TIME
@@ -126,8 +130,8 @@ class CallsView(ApiView):
 
         Each entry has the call rate, and the CPU time, wait time and SQL queries per call.
         """
-        selection = call_selection(self.tenants(), self.read_query(CallsQuery))
-        result = get_call_costs().table(selection, processes.get_limits(self.tenants()[0]).release_label)
+        query, release_label = self.read_query(CallsQuery), processes.get_limits(self.tenants()[0]).release_label
+        result = get_call_costs().table(call_selection(self.tenants(), query), release_label, query["by_method"])
         table = result.value
         return self.result_response(
             result,

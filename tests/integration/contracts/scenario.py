@@ -192,7 +192,7 @@ def _commands(times: Timetable) -> Iterator[Step]:
 
 
 def _sql_views(times: Timetable) -> Iterator[Step]:
-    """Yield queries of the flushed data. The rows of ``series`` are left out, because 0.9.0's are wrong."""
+    """Yield queries of the flushed data."""
 
     def sql(query: str, **options: Any) -> Step:
         stored = f"--from {times.daily_block} --until {times.uncompacted + HOUR}"
@@ -202,6 +202,8 @@ def _sql_views(times: Timetable) -> Iterator[Step]:
     yield sql(f"{columns} WHERE table_name IN {_VIEWS}", output="superset")
     totals = "labels['route'] AS route, count(*) AS n, sum(total_value)::BIGINT AS total"
     yield sql(f"SELECT service_name, profile_type, {totals} FROM profiles")
+    times_of = "labels['route'] AS route, min(min_time_ns) AS first, max(max_time_ns) AS last"
+    yield sql(f"SELECT profile_type, {times_of} FROM series WHERE service_name = 'api'")
     samples = "FROM samples JOIN stacks USING (block, stack_id) WHERE service_name = 'api'"
     yield sql(f"SELECT labels['route'] AS route, span_id, functions, sum(value)::BIGINT AS total {samples}")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.contracts import surface
+from tests.integration.contracts import restored, surface
 from tests.integration.contracts.player import (
     CURRENT_PROGRAMS,
     HERE,
@@ -68,6 +68,7 @@ def test_stored_data_requests_and_programs_give_the_same_results(release: Path, 
         assert set(levels(cluster)) == {1, 2, 3}
         replay("as stored", transcript.reads)
         replay("session", transcript.session)
+        replay("restored", restored.STEPS if release.name == restored.RELEASE else [])
         assert "job" in cluster.manage("compaction", "run")
         replay("compacted", transcript.reads)
     finally:

@@ -42,9 +42,12 @@ class Route:
     cpu_ms: float
     wait_ms: float = 0
     queries: int = 0
+    method: str = ""
 
     @property
     def labels(self) -> Labels:
+        if self.method:
+            return ("method", self.method), ("route", self.name)
         is_route = self.name.startswith("/")
         return (("route", self.name), ("view", "view")) if is_route else (("queue", "celery"), ("task", self.name))
 
