@@ -8,7 +8,6 @@ import sys
 from django.conf import settings
 from django.db import DatabaseError, connection
 
-from ingest.adapters.db.database import rows_of
 from ingest.storage.files.errors import NewerFormatError
 from ingest.storage.files.versions import check_version
 
@@ -21,7 +20,10 @@ def reject_newer_database() -> None:
     if connection.vendor == "sqlite" and not os.path.exists(connection.settings_dict["NAME"]):
         return  # connecting would create the file
     try:
-        for [oldest] in rows_of("SELECT oldest_version FROM ingest_storageformatrecord"):
+        connection.ensure_connection()
+        with connection.wrap_database_errors:  # the driver's cursor, because Django's warns if apps are not loaded
+            rows = connection.connection.execute("SELECT oldest_version FROM ingest_storageformatrecord").fetchall()
+        for [oldest] in rows:
             check_version("The database", oldest, settings.VERSION)
     except NewerFormatError as error:
         sys.exit(str(error))

@@ -106,5 +106,4 @@ def test_commands_and_processes_stop_if_the_database_needs_a_later_release(tmp_p
     ):
         ended = launcher.run(arguments, environment | {"PHLARE_ROLE": role})
         assert ended.returncode == 1, arguments
-        assert "The database needs phlareweb 10.0.0 or later" in ended.stderr
-        assert "Traceback" not in ended.stderr
+        assert ended.stderr.startswith("The database needs phlareweb 10.0.0 or later"), ended.stderr
