@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from ingest.text.networks import NetworkBlocklist
+
 MIB = 1 << 20
 GIB = 1 << 30
 
@@ -145,6 +147,9 @@ class IngestConfig:
 
     added_receivers_enabled: bool = True
     """Whether tenants' admins may add webhooks for their alerts. Workers then connect to hosts that they choose."""
+
+    receiver_forbidden_networks: NetworkBlocklist = field(default_factory=NetworkBlocklist)
+    """Networks that the webhooks of tenants' admins may not call."""
 
     weekly_report: bool = False
     """Whether the release webhook also receives the weekly report. Off by default, since receivers expect only

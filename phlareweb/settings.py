@@ -149,6 +149,7 @@ INGEST = IngestConfig(
     release_webhook=service_urls.server(env, "PHLARE_RELEASE_WEBHOOK", is_secret=True),
     weekly_report=env.env_bool("PHLARE_WEEKLY_REPORT", _ingest.weekly_report),
     added_receivers_enabled=env.env_bool("PHLARE_ADDED_RECEIVERS_ENABLED", _ingest.added_receivers_enabled),
+    receiver_forbidden_networks=service_urls.blocklist(env, "PHLARE_RECEIVER_FORBIDDEN_NETWORKS"),
     alert_webhook=service_urls.server(env, "PHLARE_ALERT_WEBHOOK", is_secret=True),
     alertmanager_urls=service_urls.servers(env, "PHLARE_ALERTMANAGER_URL"),
     alertmanager_program=env.env_text("PHLARE_ALERTMANAGER_PROGRAM"),

@@ -13,6 +13,8 @@ from ingest.rules.templates import Piece
 
 #: How long a resolved alert is retained, so that it can be resent to receivers that were unreachable.
 RESOLVED_RETENTION_MS: Final = 15 * 60_000
+#: The label of alerts that are shown on the pages but sent to no receiver.
+NEVER_NOTIFY: Final = ("phlare_notify", "never")
 
 
 class AlertState(StrEnum):
@@ -96,7 +98,7 @@ def is_due(alert: Alert, receiver: str, now_ms: int, again_ms: int | None) -> bo
     at that interval.
     """
     last = alert.told.get(receiver)
-    if alert.state is AlertState.PENDING:
+    if alert.state is AlertState.PENDING or NEVER_NOTIFY in alert.labels:
         return False
     if last is None or (last.state, last.fired_ms) != (alert.state, alert.fired_ms):
         return True

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 import structlog
 
-from ingest.rules.alerts import Alert, AlertState, is_due, with_notification
+from ingest.rules.alerts import NEVER_NOTIFY, Alert, AlertState, is_due, with_notification
 from ingest.rules.evaluation import RuleState, States
 from ingest.rules.silences import Silence, silence_of
 
@@ -184,10 +184,30 @@ def is_known(states: States, receivers: Iterable[str]) -> bool:
     return not any(is_due(alert, name, 0, None) for alert in alerts for name in names)
 
 
+def firing_alerts(groups: Iterable[States], name: str, receiver: str, silences: Sequence[Silence]) -> list[Alert]:
+    """Return the firing alerts called ``name`` in all rules of ``groups``, except those withheld from ``receiver``.
+
+    A silence does not hide an alert that the receiver has seen fire, because the receiver would take it as resolved.
+    """
+    alerts = (alert for states in groups for state in states.values() for alert in state.alerts)
+    return [
+        alert
+        for alert in alerts
+        if alert.state is AlertState.FIRING
+        and ("alertname", name) in alert.labels
+        and NEVER_NOTIFY not in alert.labels
+        and (_has_seen_firing(alert, receiver) or silence_of(alert.labels, silences) is None)
+    ]
+
+
+def _has_seen_firing(alert: Alert, receiver: str) -> bool:
+    last = alert.told.get(receiver)
+    return last is not None and last.state is AlertState.FIRING
+
+
 def _is_silenced(alert: Alert, receiver: str, silences: Sequence[Silence]) -> bool:
     """Return whether a silence suppresses the notification. A receiver that saw an alert fire also sees it resolve."""
-    last = alert.told.get(receiver)
-    if alert.state is AlertState.RESOLVED and last is not None and last.state is AlertState.FIRING:
+    if alert.state is AlertState.RESOLVED and _has_seen_firing(alert, receiver):
         return False
     return silence_of(alert.labels, silences) is not None
 

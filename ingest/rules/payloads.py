@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -17,7 +18,8 @@ from ingest.rules.groups import duration_text
 from ingest.rules.hanging_calls import MEASURE_LABEL
 from ingest.rules.notifier import AlertOrigin
 from ingest.rules.templates import Piece
-from ingest.text.chat_text import Escape
+from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
+from ingest.text.units import counted
 
 #: Maximum alerts per webhook message. The number of omitted alerts is sent as ``truncatedAlerts``.
 MAX_LISTED: Final = 100
@@ -63,24 +65,49 @@ def for_alertmanager(origin: AlertOrigin, alerts: Sequence[Alert], now_ms: int) 
     ]
 
 
-def for_webhook(origin: AlertOrigin, alerts: Sequence[Alert], escape: Escape) -> dict[str, Any]:
-    """Return the webhook payload for one rule's alerts. Chat services display ``text``, in which values are escaped."""
-    name = dict(alerts[0].labels)["alertname"]
-    firing = [alert for alert in alerts if alert.state is AlertState.FIRING]
-    shown = [_for_webhook(origin, alert) for alert in alerts[:MAX_LISTED]]
+def for_webhook(
+    origin: AlertOrigin, changed: Sequence[Alert], firing: Sequence[Alert], host: str, max_listed: int = MAX_LISTED
+) -> dict[str, Any]:
+    """Return the payload for the webhook at ``host``, as Alertmanager sends it with ``group_by: [alertname]``.
+
+    ``changed`` are the alerts of one rule that have fired or resolved, and ``firing`` are all firing alerts of the
+    same name. On-call tools close an incident when its ``groupKey`` is resolved, so the payload describes the whole
+    group. Chat services display ``text``, which has only the changes.
+    """
+    name = dict(changed[0].labels)["alertname"]
+    # Changes come first, so that truncation drops what the receiver knows. If an edited rule has resolved an alert
+    # that its new version fires, the alert is firing.
+    alerts = list({alert.labels: alert for alert in (*changed, *firing)}.values())
+    route = f"{{}}/{{tenant={_quoted(origin.tenant)}}}" if origin.tenant else "{}"
     return {
         "version": "4",
-        "groupKey": f'{{}}:{{alertname="{name}"}}',
-        "truncatedAlerts": max(0, len(alerts) - MAX_LISTED),
-        "status": "firing" if firing else "resolved",
+        "groupKey": f"{route}:{{alertname={_quoted(name)}}}",
+        "truncatedAlerts": max(0, len(alerts) - max_listed),
+        "status": "firing" if any(alert.state is AlertState.FIRING for alert in alerts) else "resolved",
         "receiver": "phlareweb",
         "groupLabels": {"alertname": name},
         "commonLabels": common_pairs([alert.labels for alert in alerts]),
         "commonAnnotations": common_pairs([alert.annotations for alert in alerts]),
         "externalURL": f"{origin.site}/alerts" if origin.site else "",
-        "alerts": shown,
-        "text": "\n".join(_sentence(alert, name, escape) for alert in alerts[:MAX_LISTED]),
+        "alerts": [_for_webhook(origin, alert) for alert in alerts[:max_listed]],
+        "text": _chat_text(origin, changed, name, host),
     }
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)
+
+
+def _chat_text(origin: AlertOrigin, alerts: Sequence[Alert], name: str, host: str) -> str:
+    query = f"?{urlencode({'tenant': origin.tenant})}" if origin.tenant else ""
+    link = f"{origin.site}/alerts{query}" if origin.site else "the alerts page"
+    firing_first = sorted(alerts, key=lambda alert: alert.state is not AlertState.FIRING)
+
+    def footer(omitted: int) -> str:
+        return f"{counted(omitted, 'more alert')} not shown. See {link}" if omitted else f"See {link}"
+
+    lines = [_sentence(alert, name, escape_for(host)) for alert in firing_first]
+    return fit_lines(lines, max_characters_for(host), footer)
 
 
 def _for_webhook(origin: AlertOrigin, alert: Alert) -> dict[str, Any]:

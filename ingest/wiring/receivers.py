@@ -100,7 +100,7 @@ def announce() -> None:
 
 
 def get_sender() -> NotificationSender:
-    return NotificationSender(_records())
+    return NotificationSender(_records(), settings.INGEST.receiver_forbidden_networks)
 
 
 def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
@@ -135,6 +135,11 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverS
 def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:
     [(named, record)] = _records().states([named_for(OF_TENANT.named, tenant)])
     return named, msgspec.structs.replace(record, undelivered=_records().undelivered(tenant))
+
+
+def is_operators(receiver: ReceiverInfo) -> bool:
+    """Return whether a receiver is shared by all tenants, so that only the operator may read its responses."""
+    return not receiver.is_added and receiver.name != OF_TENANT.named.name
 
 
 def find_receiver(name: str, tenant: str) -> ReceiverInfo | None:

@@ -33,7 +33,8 @@ class _WebhookUnavailableError(Exception):
 def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
-        result = receivers.get_sender().deliver(endpoint, NotificationSubject(tenant, message["service_name"]), message)
+        subject = NotificationSubject(tenant, message["service_name"])
+        result = receivers.get_sender().announce(endpoint, subject, message, settings.INGEST.site_url)
         if result.problem and not result.is_rejection:
             raise _WebhookUnavailableError
         return not result.problem

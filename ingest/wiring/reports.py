@@ -86,9 +86,8 @@ def send_weekly(now_ms: int) -> None:
 def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
     def send(report: Report) -> bool:
         style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
-        result = receivers.get_sender().deliver(
-            endpoint, NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
-        )
+        subject, message = NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
+        result = receivers.get_sender().announce(endpoint, subject, message, message["url"])
         if not result.problem:
             log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
         return not result.problem or result.is_rejection

@@ -28,7 +28,14 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.rules import payloads
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import RetryLaterError
-from ingest.rules.notifier import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError, TenantNotifiers
+from ingest.rules.notifier import (
+    AlertOrigin,
+    Notifier,
+    Receiver,
+    ReceiverUnavailableError,
+    TenantNotifiers,
+    firing_alerts,
+)
 from ingest.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
 from ingest.rules.silences import Silence
@@ -153,6 +160,16 @@ def _silences(about: AlertOrigin) -> Sequence[Silence]:
 
 
 def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
+    named = endpoint.named
+    receiver_name = named.digest if named.is_added else named.name
+
+    def firing(about: AlertOrigin, alert_name: str) -> Sequence[Alert]:
+        try:
+            groups = rule_records.states_with(about.tenant or DEFAULT_TENANT, alert_name)
+        except RetryLaterError as error:
+            raise ReceiverUnavailableError from error
+        return firing_alerts(groups, alert_name, receiver_name, _silences(about))
+
     def send(about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> bool:
         try:
             own = receivers.endpoint_for(endpoint, about.tenant)
@@ -164,16 +181,15 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
             return False
         if own is None:
             return True
-        result = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
+        result = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms, firing)
         # A failure of one tenant's Alertmanager does not make the receiver unavailable for the other tenants.
         if result.problem and not result.is_rejection and own is endpoint:
             raise ReceiverUnavailableError
         return not result.problem
 
-    named = endpoint.named
     if named.kind is ReceiverKind.ALERTMANAGER:  # it would report a withheld alert as resolved
-        return Receiver(named.name, payloads.AGAIN_MS, send)
-    return Receiver(named.digest if named.is_added else named.name, None, send, _silences)
+        return Receiver(receiver_name, payloads.AGAIN_MS, send)
+    return Receiver(receiver_name, None, send, _silences)
 
 
 def shown_tenant(tenant: str) -> str:

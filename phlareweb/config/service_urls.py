@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
+from ingest.text.networks import PRIVATE, NetworkBlocklist, parse_blocklist
 from ingest.text.urls import ESCAPES, InvalidUrlError, parse_address
 from phlareweb.config.env import Environment, Problem, ProblemId
 
@@ -156,6 +157,16 @@ def site(env: Environment, variable: str) -> str:
     message = f"{variable}: the URL contains credentials, which would be exposed in every link that is built from it."
     env.problems.append(Problem(ProblemId.NOT_A_URL, variable, message, "Write https://profiles.example.com."))
     return ""
+
+
+def blocklist(env: Environment, variable: str) -> NetworkBlocklist:
+    """Return the networks in a comma-separated variable."""
+    try:
+        return parse_blocklist(env.env_list(variable))
+    except ValueError as error:
+        hint = f"Write IP addresses, networks such as 10.0.0.0/8, or the word {PRIVATE}."
+        env.problems.append(Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {error}.", hint))
+        return NetworkBlocklist()
 
 
 def _is_server(env: Environment, variable: str, url: str) -> bool:

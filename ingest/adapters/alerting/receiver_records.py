@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
@@ -16,7 +16,7 @@ import msgspec
 import redis
 from django.utils.timezone import get_current_timezone
 
-from ingest.adapters.alerting.webhook import DeliveryResult
+from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
 from ingest.adapters.cluster.redis_commands import send_command
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
 from ingest.alertmanager.deliveries import DeliveryFailure
@@ -33,6 +33,8 @@ _REJECTION_TTL_SECONDS: Final = 86_400
 _UNDELIVERED_KEY: Final = f"{RECEIVER_PREFIX}undelivered"
 #: How long to wait for a test notification. Must exceed the timeout of the request to the receiver.
 _TEST_SECONDS: Final = 25.0
+#: Expiry of the lock on an alert group. Its holder may deliver twice.
+_LOCK_SECONDS: Final = 3 * DELIVERY_SECONDS
 _NO_WORKER: Final = "Check the status page: the workers are unavailable or busy."
 
 
@@ -71,6 +73,11 @@ class ReceiverState(msgspec.Struct, frozen=True):
     advice: str = ""
     refused: dict[NotificationSubject, str] = {}  #: why the receiver rejects individual notifications
     undelivered: tuple[DeliveryFailure, ...] = ()  #: failures reported by the tenant's Alertmanager
+
+    def without_responses(self) -> ReceiverState:
+        """Return the state without the response bodies, which follow the HTTP status in the reason for a rejection."""
+        refused = {subject: "".join(why.partition(").")[:2]) for subject, why in self.refused.items()}
+        return msgspec.structs.replace(self, refused=refused)
 
     def state(self, tenants: Collection[str]) -> tuple[str, str]:
         """Return the status ("failing", "working" or "untested") and an explanation.
@@ -167,6 +174,30 @@ class ReceiverRecords:
         with _redis():
             self._client.hdel(_rejections_key(receiver), msgspec.json.encode(subject))
 
+    def pause(self, receiver: ReceiverInfo, seconds: float) -> None:
+        """Record that the receiver wants no message from any worker for ``seconds``."""
+        with _redis():
+            self._client.set(_pause_key(receiver), b"", px=math.ceil(1000 * seconds))
+
+    def pause_seconds(self, receiver: ReceiverInfo) -> int:
+        """Return the rest of the receiver's pause, rounded up, or 0 if there is none."""
+        with _redis():
+            left_ms: Any = self._client.pttl(_pause_key(receiver))
+        return math.ceil(max(0, int(left_ms)) / 1000)
+
+    @contextmanager
+    def exclusive(self, receiver: ReceiverInfo, subject: NotificationSubject) -> Iterator[None]:
+        """Exclude other workers' messages about ``subject``. Without Redis, the block runs unlocked."""
+        name = f"{RECEIVER_PREFIX}{receiver.digest}:sending:{subject.tenant}:{subject.name}"
+        lock = self._client.lock(name, timeout=_LOCK_SECONDS, blocking_timeout=_LOCK_SECONDS)
+        with suppress(redis.RedisError):
+            lock.acquire()
+        try:
+            yield
+        finally:
+            with suppress(redis.RedisError):  # also raised if the lock has expired or was not acquired
+                lock.release()
+
     def publish_undelivered(self, failures: Mapping[str, Sequence[DeliveryFailure]]) -> None:
         """Replace the delivery failures of all tenants' Alertmanagers."""
         pipeline = self._client.pipeline(transaction=True)
@@ -215,6 +246,10 @@ def _time_text(unix_ms: int) -> str:
     """Format a timestamp in the user's time zone when rendering a page, and in UTC in all other cases."""
     zone = get_current_timezone()
     return f"{datetime.fromtimestamp(unix_ms / 1000, zone):%Y-%m-%d %H:%M:%S} {zone}"
+
+
+def _pause_key(receiver: ReceiverInfo) -> str:
+    return f"{RECEIVER_PREFIX}{receiver.digest}:paused"
 
 
 def _rejections_key(receiver: ReceiverInfo) -> str:

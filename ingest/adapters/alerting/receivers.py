@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
+from http import HTTPStatus
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -24,13 +27,14 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import UnavailableError
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.detection import Release
-from ingest.releases.notification import message_of
+from ingest.releases.notification import Message, message_of
 from ingest.releases.status import ReleaseStatus
 from ingest.rules import payloads
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.notifier import AlertOrigin
 from ingest.rules.templates import Piece
-from ingest.text.chat_text import Escape, escape_for
+from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
+from ingest.text.networks import NetworkBlocklist
 from ingest.text.urls import ServerUrl
 
 log = structlog.get_logger(__name__)
@@ -59,16 +63,40 @@ class NotificationSender:
     """Sends notifications and records the results."""
 
     records: ReceiverRecords
+    blocklist: NetworkBlocklist  #: applies to the receivers that tenants' admins add
 
     def notify_of_alerts(
-        self, endpoint: ReceiverEndpoint, about: AlertOrigin, alerts: Sequence[Alert], now_ms: int
+        self,
+        endpoint: ReceiverEndpoint,
+        about: AlertOrigin,
+        alerts: Sequence[Alert],
+        now_ms: int,
+        firing: Callable[[AlertOrigin, str], Sequence[Alert]] = lambda _about, _name: (),
     ) -> DeliveryResult:
-        """Send the alerts of one rule to an Alertmanager or a webhook."""
+        """Send the alerts of one rule to an Alertmanager or a webhook.
+
+        ``firing`` reads the tenant's firing alerts of a name, which may belong to several rules.
+        """
         subject = NotificationSubject(about.tenant, dict(alerts[0].labels)["alertname"])
-        if endpoint.named.kind is ReceiverKind.WEBHOOK:
-            return self.deliver(endpoint, subject, payloads.for_webhook(about, alerts, endpoint.escape))
-        headers = {"X-Scope-OrgID": about.tenant} if about.tenant else {}
-        return self.deliver(endpoint, subject, payloads.for_alertmanager(about, alerts, now_ms), _ALERTS_PATH, headers)
+        if endpoint.named.kind is not ReceiverKind.WEBHOOK:
+            headers = {"X-Scope-OrgID": about.tenant} if about.tenant else {}
+            message = payloads.for_alertmanager(about, alerts, now_ms)
+            return self.deliver(endpoint, subject, message, _ALERTS_PATH, headers)
+        # Under the lock, the message that arrives last has the newest status, whichever worker sends it.
+        with self.records.exclusive(endpoint.named, subject):
+            payload = partial(payloads.for_webhook, about, alerts, firing(about, subject.name), endpoint.address.host)
+            result = self.deliver(endpoint, subject, payload())
+            if result.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+                return self.deliver(endpoint, subject, payload(max_listed=1))
+        return result
+
+    def announce(
+        self, endpoint: ReceiverEndpoint, subject: NotificationSubject, message: Message, link: str
+    ) -> DeliveryResult:
+        """Send a release notification or a report. If its ``text`` is too long, the end is replaced by ``link``."""
+        footer = f"Shortened. See {link}" if link else "Shortened."
+        text = fit_lines(message["text"].split("\n"), max_characters_for(endpoint.address.host), lambda _: footer)
+        return self.deliver(endpoint, subject, {**message, "text": text})
 
     def deliver(
         self,
@@ -78,9 +106,14 @@ class NotificationSender:
         path: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> DeliveryResult:
-        """Send a message and record the result."""
-        result = post(endpoint.address, path, message, headers)
-        if endpoint.named.is_added:  # a tenant's admin must not be able to read from hosts in the workers' network
+        """Send a message and record the result. Nothing is sent during the receiver's ``Retry-After``."""
+        with suppress(UnavailableError):  # an early message is better than a lost one
+            if seconds := self.records.pause_seconds(endpoint.named):
+                problem = f"The receiver has asked for a pause (Retry-After), which ends in {seconds} s."
+                return DeliveryResult(problem=problem, advice="Notifications are sent after it.")
+        is_added = endpoint.named.is_added
+        result = post(endpoint.address, path, message, headers, self.blocklist if is_added else NetworkBlocklist())
+        if is_added:  # a tenant's admin must not be able to read from hosts in the workers' network
             result = replace(result, said="", advice=_CHECK_URL if result.is_rejection else result.advice)
         return self.note(endpoint, subject, result)
 
@@ -105,6 +138,8 @@ class NotificationSender:
     def _record_result(self, named: ReceiverInfo, subject: NotificationSubject, result: DeliveryResult) -> bool:
         """Record a delivery result, and return whether it differs from the previous result."""
         try:
+            if result.retry_after_seconds and not result.is_rejection:
+                self.records.pause(named, result.retry_after_seconds)
             if result.is_rejection:
                 return self.records.record_rejection(named, subject, f"{result.problem} {result.said}".strip())
             before = self.records.note(named, result, time.time_ns() // 1_000_000)

@@ -19,7 +19,7 @@ from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.rules.alerts import AlertState
 from ingest.rules.clock_steps import rewound
-from ingest.rules.evaluation import RetryLaterError, last_evaluation_ms
+from ingest.rules.evaluation import RetryLaterError, RuleState, States, last_evaluation_ms
 from ingest.rules.groups import Group
 from ingest.rules.worker import StoredRuleGroup
 from ingest.time_units import NS_PER_MS
@@ -176,6 +176,14 @@ def firing() -> Sequence[StoredRuleGroup]:
         return [
             _stored_group(row, now_ms) for row in RuleGroup.objects.exclude(state=b"") if _FIRING in bytes(row.state)
         ]
+
+
+def states_with(tenant: str, alert_name: str) -> Sequence[States]:
+    """Return the states of the tenant's groups that may have a firing alert of this name. Raises RetryLaterError."""
+    with database(RetryLaterError):
+        rows = RuleGroup.objects.filter(tenant=tenant).exclude(state=b"").values_list("state", flat=True)
+        encoded = [state for state in map(bytes, rows) if _FIRING in state and alert_name.encode() in state]
+    return [msgspec.msgpack.decode(state, type=dict[str, RuleState]) for state in encoded]
 
 
 def is_unchanged(kept: StoredRuleGroup) -> bool:

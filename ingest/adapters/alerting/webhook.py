@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import ssl
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -12,13 +13,18 @@ import msgspec
 import redis
 import urllib3
 
+from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, bounded_pool
 from ingest.adapters.redis.keys import NOTIFIED_PREFIX
 from ingest.querier.types import UnavailableError
 from ingest.releases.detection import Release
+from ingest.text.networks import NetworkBlocklist
 from ingest.text.urls import ServerUrl
 
-_CONNECT_SECONDS: Final = 5.0
-_READ_SECONDS: Final = 10.0
+#: Deadline for a whole delivery, from the name lookup to the response.
+DELIVERY_SECONDS: Final = 15.0
+#: A longer ``Retry-After`` is cut to this, so that one wrong header cannot mute a receiver for days.
+_MAX_RETRY_AFTER_SECONDS: Final = 3600
+_ANY_NETWORK: Final = NetworkBlocklist()
 #: How much of a response body is read. Enough for an error message.
 _MAX_READ_BYTES: Final = 1000
 _TTL_SECONDS: Final = 30 * 86_400
@@ -57,6 +63,7 @@ class DeliveryResult:
     said: str = ""  #: the start of the response body
     problem: str = ""  #: why delivery failed; empty on success
     advice: str = ""
+    retry_after_seconds: float = 0.0  #: how long the receiver wants no further message
 
     @property
     def is_rejection(self) -> bool:
@@ -71,23 +78,48 @@ class DeliveryResult:
         return " ".join(filter(None, (f"{receiver}: {self.problem}", self.advice, said)))
 
 
-def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]) -> DeliveryResult:
+_TIMED_OUT: Final = DeliveryResult(problem="The receiver did not respond in time.", advice=_AWAY)
+_FORBIDDEN: Final = DeliveryResult(
+    problem="The receiver's address is in a forbidden network.",
+    advice="Use another URL, or ask the operator to change PHLARE_RECEIVER_FORBIDDEN_NETWORKS.",
+)
+
+
+def post(
+    address: ServerUrl, path: str, message: Any, headers: Mapping[str, str], blocklist: NetworkBlocklist = _ANY_NETWORK
+) -> DeliveryResult:
     """POST `message` as JSON to `path` under the receiver's URL. Redirects are not followed."""
     headers = {**headers, **address.headers, "Content-Type": "application/json"}
-    timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=_READ_SECONDS)
     url = f"{address.url.rstrip('/')}{path}" if path else address.url
+    body, deadline = msgspec.json.encode(message), time.monotonic() + DELIVERY_SECONDS
     try:
-        with urllib3.PoolManager(timeout=timeout, retries=False) as pool:
-            body = msgspec.json.encode(message)
-            response = pool.request("POST", url, body=body, headers=headers, redirect=False, preload_content=False)
+        target = urllib3.util.parse_url(url).request_uri
+        with (
+            bounded_pool(url, deadline, blocklist) as pool,
+            pool.urlopen("POST", target, body, headers, redirect=False, preload_content=False) as response,
+        ):
+            if time.monotonic() >= deadline:  # headers that the deadline cut off look complete
+                return _TIMED_OUT
             said = address.hidden_in(_beginning(response))
+    except ForbiddenAddressError:
+        return _FORBIDDEN
+    except UnicodeError:  # from encoding the host name
+        return DeliveryResult(problem="The receiver's host name is invalid.", advice="Check its address.")
     except urllib3.exceptions.HTTPError as error:
-        return DeliveryResult(problem=_why(error), advice=_AWAY)
+        return _TIMED_OUT if time.monotonic() >= deadline else _failure(error)
     if 200 <= response.status < 300:
         return DeliveryResult(response.status, said)
     status = response.status
     problem, advice = _PROBLEMS_BY_STATUS.get(status) or _PROBLEMS_BY_STATUS.get(status // 100 * 100) or _NO_HTTP
-    return DeliveryResult(status, said, f"{problem} (HTTP {status}).", advice)
+    return DeliveryResult(status, said, f"{problem} (HTTP {status}).", advice, _retry_after_seconds(response))
+
+
+def _retry_after_seconds(response: urllib3.BaseHTTPResponse) -> float:
+    """Return the delay in the header ``Retry-After``, which has seconds or a date, or 0 if there is no valid one."""
+    try:
+        return min(urllib3.Retry().get_retry_after(response) or 0, _MAX_RETRY_AFTER_SECONDS)
+    except (urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
+        return 0
 
 
 def _beginning(response: urllib3.BaseHTTPResponse) -> str:
@@ -99,23 +131,22 @@ def _beginning(response: urllib3.BaseHTTPResponse) -> str:
     return " ".join(read.decode("utf-8", "replace").split())
 
 
-def _why(error: urllib3.exceptions.HTTPError) -> str:
+def _failure(error: urllib3.exceptions.HTTPError) -> DeliveryResult:
     """Describe a connection failure.
 
     The description is based on the underlying error, because urllib3's own messages contain the secret URL.
     """
-    if isinstance(error, urllib3.exceptions.TimeoutError) and not isinstance(
-        error, urllib3.exceptions.NewConnectionError
-    ):
-        return "The receiver did not respond in time."
     cause: BaseException = error
     while (before := cause.__cause__ or cause.__context__) is not None:
         cause = before
+    if isinstance(cause, TimeoutError):
+        return _TIMED_OUT
     if isinstance(cause, ssl.SSLError):
         reason = getattr(cause, "verify_message", "") or (cause.reason or "TLS fails").replace("_", " ").lower()
     else:
         reason = getattr(cause, "strerror", None) or ""
-    return f"The receiver cannot be reached: {reason}." if reason else f"{_NO_HTTP[0]}."
+    problem = f"The receiver cannot be reached: {reason}." if reason else f"{_NO_HTTP[0]}."
+    return DeliveryResult(problem=problem, advice=_AWAY)
 
 
 class RedisNotifiedReleases:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from django.conf import settings
@@ -19,7 +20,7 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.receivers import add_receiver, delete_receiver, find_receiver, listed_for, send_test
+from ingest.wiring.receivers import add_receiver, delete_receiver, find_receiver, is_operators, listed_for, send_test
 from ingest.wiring.rules import shown_tenant
 
 _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
@@ -76,7 +77,9 @@ class TestResponse(serializers.Serializer):
     """Result of a test message."""
 
     status = serializers.IntegerField(help_text="HTTP status of the response; 0 if there was none.")
-    answer = serializers.CharField(help_text="Beginning of the receiver's response body.")
+    answer = serializers.CharField(
+        help_text="Beginning of the receiver's response body; empty if the caller may not read it."
+    )
     problem = serializers.CharField(help_text="Why the test failed; empty if it succeeded.")
     hint = serializers.CharField(help_text="Recommended action.")
     message = serializers.CharField(help_text="A human-readable summary.")
@@ -94,11 +97,16 @@ class ReceiversView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the receivers of alert and release notifications, with their delivery status."""
         known, tenants = listed_for(self.tenants()), {shown_tenant(tenant) for tenant in self.tenants()}
-        found = [_receiver_document(named, record, tenants) for named, record in known or ()]
+        documents = [
+            _receiver_document(
+                named, state if _may_read_responses(request, named) else state.without_responses(), tenants
+            )
+            for named, state in known or ()
+        ]
         may_test = self._may_test(request)
         may_add = may_test and settings.INGEST.added_receivers_enabled
         return json_response(
-            {"receivers": found, "is_known": known is not None, "may_test": may_test, "may_add": may_add}
+            {"receivers": documents, "is_known": known is not None, "may_test": may_test, "may_add": may_add}
         )
 
     @extend_schema(
@@ -157,6 +165,8 @@ class ReceiverTestView(ApiView):
         principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
         by = principal.name if isinstance(principal, Principal) else "somebody"
         result = send_test(receiver, shown_tenant(tenant), by)
+        if not _may_read_responses(request, receiver):
+            result = replace(result, said="")
         return json_response(
             {
                 "status": result.status,
@@ -166,6 +176,13 @@ class ReceiverTestView(ApiView):
                 "message": result.of_test(name),
             }
         )
+
+
+def _may_read_responses(request: Request, receiver: Any) -> bool:
+    if not (settings.ACCESS_ENABLED and is_operators(receiver)):
+        return True
+    principal = principal_of(request._request)
+    return isinstance(principal, Principal) and principal.is_operator
 
 
 def _receiver_document(named: Any, record: Any, tenants: set[str]) -> dict[str, Any]:

@@ -74,6 +74,11 @@ class Command(BaseCommand):
             self._fill(client, list(pushes(start_ns, end_ns)), options["threads"], stop, tally)
             if rejection := client.add_rules(NAMESPACE, GROUP):
                 self.stderr.write(f"the example alerting rule was not added: {rejection}")
+            else:
+                print(
+                    f"added an example alerting rule to the namespace {NAMESPACE}; it notifies no receiver",
+                    file=sys.stderr,
+                )
             while options["follow"] and not stop.wait(max(options["interval"] / len(STREAMS), 0.5)):
                 start_ns, end_ns = end_ns, time.time_ns()
                 send_all(pushes(start_ns, end_ns), client.push, options["threads"], stop, tally.add)

@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
+from ingest.adapters.alerting.receiver_records import NotificationSubject
 from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS
 from ingest.models import AuditEntry, SilenceRecord
-from tests.django.access.conftest import Site
+from tests.django.access.conftest import ADMIN_TOKEN, Site
 from tests.django.access.test_rule_permissions import GROUP, evaluate
 from tests.support.site.routes import RULES, Persona
 
@@ -35,6 +36,17 @@ def test_a_receiver_is_visible_only_in_its_tenant_and_without_its_secrets(site: 
     settings.INGEST = replace(settings.INGEST, added_receivers_enabled=False)
     assert added(Persona.MEMBER, "ours") == []
     assert post(site, "receivers", name="other", url=URL).status_code == 403
+
+
+@pytest.mark.parametrize("is_operator", [False, True])
+def test_only_the_operator_reads_the_responses_of_the_operators_webhook(site: Site, is_operator: bool) -> None:
+    site.receivers.rejections[NotificationSubject("ours", "Busy")] = "The receiver rejects it (HTTP 400). internal"
+    if is_operator:
+        site.tokens[Persona.ADMIN] = ADMIN_TOKEN
+    tested = post(site, "receivers/x/test").json()
+    (listed,) = site.call(Persona.ADMIN, "GET", "/api/v1/receivers").json()["receivers"]
+    assert (tested["answer"], "Response" in tested["message"]) == (("ok", True) if is_operator else ("", False))
+    assert listed["message"].endswith("(HTTP 400). internal" if is_operator else "(HTTP 400).")
 
 
 def test_invalid_requests_are_rejected_with_the_cause(site: Site) -> None:

@@ -128,6 +128,60 @@ def test_an_invalid_configuration_is_rejected_with_the_cause_and_changes_nothing
     assert careless.get(f"{API}/receivers") == [{"name": "a"}]
 
 
+def test_a_webhook_gets_the_same_messages_as_from_alertmanager(cluster: Cluster) -> None:
+    """Three alerts of one name, from two rule groups, resolve one after the other."""
+    tenant = Tenant(cluster, "compared")
+
+    def set_heat(**values: float) -> None:
+        now_ms = int(time.time() * 1000)
+        samples = [series({"__name__": "heat", "of": name}, [(now_ms, value)]) for name, value in values.items()]
+        assert tenant.call("POST", "/api/v1/push", snappy(b"".join(samples)))[0] == 200
+
+    def essence(path: str, changed: str, firing: str) -> dict[str, Any] | None:
+        """Return the comparable fields of the first message with these alerts, or None if there is none yet."""
+        for message in messages(chat, path):
+            # Alertmanager may repeat an alert that resolved earlier.
+            alerts = {one["labels"]["of"]: one for one in message["alerts"] if one["labels"]["of"] in changed + firing}
+            if {name: alert["status"] for name, alert in alerts.items()} == {
+                **dict.fromkeys(changed, "resolved"),
+                **dict.fromkeys(firing, "firing"),
+            }:
+                return {
+                    **{name: message[name] for name in ("version", "status", "groupLabels", "truncatedAlerts")},
+                    "fields": message.keys() - {"text", "notification_reason", "routeLabels"},
+                    "group": message["groupKey"].replace('/{tenant="compared"}', ""),
+                    "alerts": {
+                        name: (
+                            one.keys(),
+                            one["labels"],
+                            *map(datetime.fromisoformat, (one["startsAt"], one["endsAt"])),
+                        )
+                        for name, one in alerts.items()
+                    },
+                }
+        return None
+
+    with serving(ScriptedResponse(200)) as chat:
+        grouped = yaml.safe_load(config("webhook", url=f"{chat.url}/theirs"))
+        grouped["route"]["group_by"] = ["alertname"]
+        assert tenant.load(yaml.safe_dump(grouped))[0] == 201
+        added = json.dumps({"name": "ours", "url": f"{chat.url}/ours"}).encode()
+        headers = {"X-Scope-OrgID": tenant.name, "Content-Type": "application/json"}
+        assert cluster.request("POST", "/api/v1/receivers", added, headers)[0] == 204
+        set_heat(a=2, b=2, c=2)
+        for namespace, selector in (("one", b"'heat{of!=\"c\"} > 1'"), ("other", b"'heat{of=\"c\"} > 1'")):
+            group = GROUP.replace(b"heat > 1", selector)
+            assert tenant.call("POST", f"/prometheus/config/v1/rules/{namespace}", group)[0] == 202
+        for step in (("", "abc"), ("a", "bc"), ("b", "c"), ("c", "")):
+            if step[0]:
+                set_heat(**{step[0]: 0})
+            wait_for(lambda step=step: essence("/ours", *step) and essence("/theirs", *step), 120, f"both send {step}")
+            assert essence("/ours", *step) == essence("/theirs", *step)
+        statuses = [message["status"] for message in messages(chat, "/ours")]
+        assert "firing" not in statuses[statuses.index("resolved") :]
+        assert tenant.call("DELETE", CONFIG)[0] == 200
+
+
 def test_alerts_templates_and_silences_are_isolated_per_tenant(cluster: Cluster) -> None:
     tenants = [Tenant(cluster, name) for name in ("red", "blue")]
     red, blue = tenants

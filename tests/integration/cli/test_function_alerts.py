@@ -1,6 +1,4 @@
-"""Rules on a function's share fire (the demo's rule and one added in the admin), and a webhook receives each alert
-once.
-"""
+"""Rules on a function's share fire. A webhook gets the alerts of rules added in the admin, but not the demo's."""
 
 from __future__ import annotations
 
@@ -24,6 +22,8 @@ rules:
     expr: >
       max by (service_name) (max_over_time(profile_function_share{service_name="checkout",
       function="load_tax_rate"}[30m])) > 0.2
+    annotations:
+      summary: load_tax_rate takes {{ $value | humanizePercentage }}
 """
 
 
@@ -44,19 +44,18 @@ def add_in_the_admin(cluster: Cluster, page: str, form: dict[str, str]) -> None:
 def test_a_function_that_takes_a_fifth_of_the_cpu_time_triggers_a_notification(cluster: Cluster) -> None:
     group = {"tenant": "anonymous", "namespace": "shop", "text": OF_ANY_RELEASE}
     add_in_the_admin(cluster, "/admin/ingest/rulegroup/add/", group)
-    wait_for(lambda: len(Chat.messages) >= 2, 120, "each rule sends a notification")
-    messages = {message["groupLabels"]["alertname"]: message for message in Chat.messages}
-    assert messages.keys() == {"SlowTaxes", "TaxesOfAnyRelease"}
-    message = messages["SlowTaxes"]
-    assert message["text"].startswith("Firing: SlowTaxes: load_tax_rate takes ")
-    (alert,), (own,) = message["alerts"], messages["TaxesOfAnyRelease"]["alerts"]
-    assert (alert["labels"]["service_name"], alert["labels"]["version"]) == ("checkout", "1.5.0")
-    assert own["labels"] == {"alertname": "TaxesOfAnyRelease", "service_name": "checkout"}
+
+    def states() -> dict[str, str]:
+        alerts = json.loads(cluster.request("GET", "/prometheus/api/v1/alerts")[1])["data"]["alerts"]
+        return {alert["labels"]["alertname"]: alert["state"] for alert in alerts}
+
+    wait_for(lambda: states() == {"SlowTaxes": "firing", "TaxesOfAnyRelease": "firing"}, 120, "both rules fire")
+    wait_for(lambda: Chat.messages, 120, "the added rule sends a notification")
+    (message,) = Chat.messages
+    assert message["text"].startswith("Firing: TaxesOfAnyRelease: load_tax_rate takes ")
+    (alert,) = message["alerts"]
+    assert alert["labels"] == {"alertname": "TaxesOfAnyRelease", "service_name": "checkout"}
     assert alert["generatorURL"].startswith("https://profiles.example/explore?query=%7Bservice_name")
-    status, body, _ = cluster.request("GET", "/prometheus/api/v1/alerts")
-    shown = {one["labels"]["alertname"]: (one["state"], one["labels"]) for one in json.loads(body)["data"]["alerts"]}
-    expected = {one["labels"]["alertname"]: ("firing", one["labels"]) for one in (alert, own)}
-    assert (status, shown) == (200, expected)
 
 
 def test_a_recording_rule_can_be_queried_like_any_metric(cluster: Cluster) -> None:

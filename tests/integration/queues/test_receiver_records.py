@@ -13,13 +13,18 @@ from dataclasses import replace
 import pytest
 import redis
 from django.conf import settings as current
+from msgspec import structs
 from structlog.testing import capture_logs
 
 from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind
 from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
+from ingest.rules.alerts import Alert, AlertState
+from ingest.rules.notifier import AlertOrigin
+from ingest.text.networks import parse_blocklist
 from ingest.wiring import processes, receivers
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
+from tests.support.cluster.cluster import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -125,3 +130,39 @@ def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Re
     assert receivers.send_test(named, "", "root").problem == "No worker sent the test notification in time."
     carry_out_one(client)
     assert chat.requests == []
+
+
+def test_no_message_is_sent_until_retry_after_has_passed(chat: Script, client: redis.Redis) -> None:
+    chat.answers = [ScriptedResponse(429, "", (("Retry-After", "600"),)), ScriptedResponse(200)]
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    results = [receivers.get_sender().deliver(endpoint, TAXES, {}) for _ in range(2)]
+    assert ("rate-limiting" in results[0].problem, "Retry-After" in results[1].problem) == (True, True)
+    (pause,) = client.keys("*:paused")
+    assert (len(chat.requests), client.ttl(pause)) == (1, pytest.approx(570, abs=30))
+    client.pexpire(pause, 1)
+    wait_for(lambda: not receivers.get_sender().deliver(endpoint, TAXES, {}).problem, 20, "the pause ends")
+
+
+def test_a_body_that_is_too_large_is_resent_with_one_alert(chat: Script) -> None:
+    chat.answers = [ScriptedResponse(413), ScriptedResponse(200)]
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    alerts = [Alert((("alertname", "A"), ("pod", pod)), (), 1.0, 1, AlertState.FIRING, 1) for pod in "abc"]
+    assert not receivers.get_sender().notify_of_alerts(endpoint, AlertOrigin("", "", 1), alerts, 1).problem
+    assert [json.loads(body)["truncatedAlerts"] for _, _, body in chat.requests] == [0, 2]
+
+
+def test_a_long_report_is_shortened_and_ends_with_its_link(chat: Script) -> None:
+    (endpoint,) = receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK)
+    receivers.get_sender().announce(endpoint, TAXES, {"text": "a line\n" * 1000}, "https://profiles.example")
+    text = json.loads(chat.requests[0][2])["text"]
+    assert 1990 < len(text) <= 2000
+    assert text.endswith("a line\nShortened. See https://profiles.example")
+
+
+def test_forbidden_networks_apply_only_to_added_receivers(chat: Script, settings) -> None:  # type: ignore[no-untyped-def]
+    chat.answers = [ScriptedResponse(200)]
+    settings.INGEST = replace(current.INGEST, receiver_forbidden_networks=parse_blocklist(["127.0.0.0/8"]))
+    (operators,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    added = replace(operators, named=structs.replace(operators.named, is_added=True))
+    problems = [receivers.get_sender().deliver(endpoint, TAXES, {}).problem for endpoint in (operators, added)]
+    assert (problems, len(chat.requests)) == (["", "The receiver's address is in a forbidden network."], 1)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from google.protobuf.message import DecodeError
 
-from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind, ReceiverState
+from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverInfo, ReceiverKind, ReceiverState
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
@@ -196,13 +196,18 @@ class MemoryReceivers:
     """A webhook ``x`` that rejects alerts and accepts test notifications. Records the tenant and the user of each."""
 
     tests: list[tuple[str, str]] = field(default_factory=list)
+    rejections: dict[NotificationSubject, str] = field(default_factory=dict)
 
     def announce(self, receivers: Sequence[ReceiverInfo]) -> None:
         """Ignore the workers' announcements: the webhook is always listed."""
 
     def listed(self) -> list[tuple[ReceiverInfo, ReceiverState]]:
         record = ReceiverState(
-            failing_ms=1_800_000_000_000, failures=3, problem="It failed (HTTP 500).", advice="Look."
+            failing_ms=1_800_000_000_000,
+            failures=3,
+            problem="It failed (HTTP 500).",
+            advice="Look.",
+            refused=self.rejections,
         )
         return [(ReceiverInfo("x", ReceiverKind.WEBHOOK, "http://chat.example", "0"), record)]
 

@@ -17,7 +17,6 @@ from ingest.rules.evaluation import CATCH_UP_MS, RetryLaterError, RuleState, Sta
 from ingest.rules.groups import parse_group
 from ingest.rules.notifier import AlertOrigin
 from ingest.rules.payloads import for_alertmanager, for_webhook
-from ingest.text.chat_text import escape_for
 
 MINUTE_MS = 60_000
 START_MS = 1_800_000_000_000
@@ -172,10 +171,10 @@ def test_messages_have_the_form_of_alertmanager() -> None:
     assert posted["generatorURL"].startswith(
         "https://shop.example/explore?query=%7Bservice_name%3D%22a%5C%22b%22%7D&from=1799998200000"
     )
-    message = for_webhook(about, [*scene.at(1), firing], escape_for(""))
+    message = for_webhook(about, [*scene.at(1), firing], [], "")
     assert (message["status"], message["commonLabels"]["severity"], message["version"]) == ("firing", "high", "4")
     assert [one["status"] for one in message["alerts"]] == ["resolved", "firing"]
-    assert message["text"] == "Resolved after 1m: Busy: shop: 3\nFiring: Busy: shop: 3"
+    assert message["text"] == "Firing: Busy: shop: 3\nResolved after 1m: Busy: shop: 3"
 
 
 def test_chat_message_keeps_template_markup_and_escapes_label_values() -> None:
@@ -183,7 +182,7 @@ def test_chat_message_keeps_template_markup_and_escapes_label_values() -> None:
       expr: 'label_replace(load, "job", "<!channel>", "", "")',
       annotations: {summary: "<https://wiki|wiki> {{if $value}}_{{$value}}_ {{end}}of {{$labels.job}}"}}]}"""
     alerts = Scene(rule, [3]).at(0)
-    message = for_webhook(AlertOrigin("", "", MINUTE_MS), alerts, escape_for("hooks.slack.com"))
+    message = for_webhook(AlertOrigin("", "", MINUTE_MS), alerts, [], "hooks.slack.com")
     assert message["text"] == "Firing: `&lt;\u2060!here&gt;`: <https://wiki|wiki> _3_ of `&lt;\u2060!channel&gt;`"
     assert message["alerts"][0]["labels"] == {"alertname": "<!here>", "job": "<!channel>"}
     assert message["commonAnnotations"]["summary"] == "<https://wiki|wiki> _3_ of <!channel>"

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from email.utils import formatdate
 
 import pytest
 
 from ingest.adapters.alerting import webhook
 from ingest.adapters.alerting.webhook import DeliveryResult, post
+from ingest.text.networks import parse_blocklist
 from ingest.text.urls import parse_address
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import free_port
@@ -46,7 +50,7 @@ def test_unreachable_receiver_reports_the_system_error() -> None:
 
 
 def test_unresponsive_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
+    monkeypatch.setattr(webhook, "DELIVERY_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as unresponsive:
         result = post(parse_address(f"http://127.0.0.1:{unresponsive.getsockname()[1]}"), "", {}, {})
     assert result == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
@@ -64,3 +68,47 @@ def test_endless_response_still_counts_as_a_response() -> None:
         result = post(parse_address(f"http://127.0.0.1:{endless.getsockname()[1]}"), "", {}, {})
         begun.result().close()
     assert result == DeliveryResult(200, "ok")
+
+
+@pytest.mark.parametrize(
+    ("scheme", "start"),
+    [
+        pytest.param("http", b"HTTP/1.1 200 OK\r\nX-Slow: ", id="header"),
+        pytest.param("https", b"\x16\x03\x03\x3f\xff", id="TLS record"),
+    ],
+)
+def test_a_trickling_receiver_is_disconnected_at_the_deadline(
+    monkeypatch: pytest.MonkeyPatch, scheme: str, start: bytes
+) -> None:
+    def trickle(server: socket.socket) -> None:
+        with suppress(OSError), server.accept()[0] as connection:
+            connection.sendall(start)
+            while True:
+                connection.sendall(b"a")
+                time.sleep(0.02)
+
+    monkeypatch.setattr(webhook, "DELIVERY_SECONDS", 0.5)
+    with socket.create_server(("127.0.0.1", 0)) as slow, ThreadPoolExecutor(1) as pool:
+        slow.settimeout(20)
+        trickling = pool.submit(trickle, slow)
+        result = post(parse_address(f"{scheme}://127.0.0.1:{slow.getsockname()[1]}"), "", {}, {})
+        trickling.result(30)
+    assert result.problem == "The receiver did not respond in time."
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+@pytest.mark.parametrize(("networks", "is_called"), [("127.0.0.0/8", False), ("private", False), ("127.0.0.2", True)])
+def test_forbidden_networks_apply_to_the_resolved_address(host: str, networks: str, is_called: bool) -> None:
+    with serving(ScriptedResponse(200)) as chat:
+        address = parse_address(chat.url.replace("127.0.0.1", host))
+        result = post(address, "", {}, {}, parse_blocklist([networks, "::1"]))
+    assert (bool(chat.requests), "forbidden network" in result.problem) == (is_called, not is_called)
+
+
+@pytest.mark.parametrize(
+    ("header", "seconds"),
+    [("120", 120), ("999999", 3600), (formatdate(2**33, usegmt=True), 3600), (formatdate(0), 0), ("soon", 0)],
+)
+def test_retry_after_is_read_as_seconds_or_as_a_date(header: str, seconds: int) -> None:
+    with serving(ScriptedResponse(429, "", (("Retry-After", header),))) as chat:
+        assert post(parse_address(chat.url), "", {}, {}).retry_after_seconds == seconds
