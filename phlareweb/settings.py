@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import re
-import secrets
 from dataclasses import replace
 from typing import Any
 
@@ -16,13 +15,14 @@ from ingest.config import IngestConfig
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
 from phlareweb.agent.config import agent_config
 from phlareweb.config import admin_theme, service_urls
+from phlareweb.config.credentials import credentials
 from phlareweb.config.env import Environment, Problem, ProblemId
 from phlareweb.config.logs import FORMATS, LEVELS, configure_structlog, logging_config
 from phlareweb.config.queue_redis import queue_redis
 from phlareweb.config.sso_settings import sso_config
 from phlareweb.config.tenant_limits import limits_from_environment
 from phlareweb.config.web_server import web_server
-from phlareweb.host.data_dir import DataDirUnusable, admin_token, default_data_dir, redis_socket, secret_key
+from phlareweb.host.data_dir import default_data_dir, redis_socket
 from phlareweb.host.home import HOME
 from ring.config import RingConfig
 
@@ -309,21 +309,9 @@ if ROLE in ("ingester", "worker"):
 
 # --------------------------------------------------------------------------------------------------------------- web
 
-_key = env.env_secret("PHLARE_SECRET_KEY") or secret_key(DATA_DIR)
-if isinstance(_key, DataDirUnusable):
-    env.problems.append(Problem(ProblemId.DATA_DIR_UNUSABLE, "PHLARE_DATA_DIR", _key.message))
-    _key = secrets.token_urlsafe()
-SECRET_KEY = _key
-_token = env.env_token("PHLARE_ADMIN_TOKEN")
-#: Whether the admin token comes from the data directory.
-ADMIN_TOKEN_IS_KEPT = not _token
-if not _token and ROLE in ("", "web"):
-    _stored_token = admin_token(DATA_DIR)
-    # If the data directory is not writable, the web process runs without an admin token.
-    _token = "" if isinstance(_stored_token, DataDirUnusable) else _stored_token
-#: The admin bearer token. If it is empty, there is no admin token.
-ADMIN_TOKEN = _token
-METRICS_TOKEN = env.env_token("PHLARE_METRICS_TOKEN")
+SECRET_KEY, ADMIN_TOKEN, ADMIN_TOKEN_IS_KEPT, METRICS_TOKEN = credentials(
+    env, DATA_DIR, needs_admin_token=ROLE in ("", "web")
+)
 #: Whether requests need credentials. If not, any client can read and write all data.
 ACCESS_ENABLED = env.env_bool("PHLARE_ACCESS_ENABLED", False)
 #: The web server's listen address. ``up`` binds to it; with another launcher, set it so that the checks are accurate.

@@ -26,6 +26,8 @@ x-phlareweb: &phlareweb
     PHLARE_REPLICATION_FACTOR: "3"
     PHLARE_RING_ZONE_AWARENESS_ENABLED: "1"
     PHLARE_LEAVE_TIMEOUT_SECONDS: 1m
+    # Webhooks that tenants' admins add may not call internal addresses.
+    PHLARE_RECEIVER_FORBIDDEN_NETWORKS: private
     # Exposes /metrics and the health checks of ingesters, worker and beat to this network.
     PHLARE_METRICS_BIND: 0.0.0.0
     PHLARE_METRICS_PORT: "4050"

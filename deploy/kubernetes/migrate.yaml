@@ -15,6 +15,8 @@ spec:
       containers:
         - name: migrate
           image: phlareweb
-          command: [python, manage.py, migrate, --skip-checks]
+          # With the system checks, so that an invalid setting stops an upgrade before any process is restarted.
+          command: [python, manage.py, migrate]
           envFrom: [{configMapRef: {name: settings}}, {secretRef: {name: secrets}}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 2Gi}}

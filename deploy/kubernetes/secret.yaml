@@ -1,8 +1,11 @@
 # A template: set the values in an overlay, or omit this file and create the Secret with your secret manager.
+# No process starts until the key and both tokens are replaced, for example by the output of: openssl rand -hex 32
 apiVersion: v1
 kind: Secret
 metadata:
   name: secrets
+  # upgrade.sh does not apply objects with this label.
+  labels: {app: secrets}
 stringData:
   PHLARE_SECRET_KEY: change-me
   PHLARE_ADMIN_TOKEN: change-me

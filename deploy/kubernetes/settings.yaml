@@ -15,6 +15,8 @@ data:
   PHLARE_LEAVE_TIMEOUT_SECONDS: 1m
   PHLARE_PAYLOAD_KEEP_SECONDS: 10m
   PHLARE_LOG_FORMAT: json
+  # Webhooks that tenants' admins add may not call internal addresses.
+  PHLARE_RECEIVER_FORBIDDEN_NETWORKS: private
   # /metrics and the probes of ingesters, workers and beat.
   PHLARE_METRICS_BIND: 0.0.0.0
   PHLARE_METRICS_PORT: "4050"

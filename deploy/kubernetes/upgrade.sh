@@ -58,7 +58,9 @@ sets=$(kube get statefulset --selector app=ingester --output name)
 [ -n "$sets" ] || fail "no ingesters in the namespace $namespace; install with: kubectl apply -k $overlay"
 
 echo "== settings and services"
-apply 'app notin (migrate, ingester, worker, beat, web)'
+# The overlay may have the template's placeholders where the cluster has real values.
+echo "Secrets are left alone. To change them, first run: kubectl apply -k $overlay --selector app=secrets"
+apply 'app notin (migrate, ingester, worker, beat, web, secrets)'
 
 echo "== database"
 kube delete job migrate --ignore-not-found

@@ -33,6 +33,8 @@ spec:
           env:
             # Every pod of the cluster can reach the Service.
             - {name: PHLARE_ACCESS_ENABLED, value: "1"}
+            # Webhooks that tenants' admins add may not call internal addresses.
+            - {name: PHLARE_RECEIVER_FORBIDDEN_NETWORKS, value: private}
           ports: [{containerPort: 4040, name: http}, {containerPort: 4317, name: grpc}]
           # No liveness probe: the container restarts its own processes, and a long WAL replay must not be killed.
           readinessProbe: {httpGet: {path: /ready, port: http}, periodSeconds: 5, timeoutSeconds: 5}

@@ -49,6 +49,7 @@ class ProblemId(StrEnum):
     CONFLICT = "phlare.E009"
     DATA_DIR_UNUSABLE = "phlare.E010"
     NOT_A_TOKEN = "phlare.E011"
+    PLACEHOLDER = "phlare.E012"
     UNKNOWN_VARIABLE = "phlare.W001"
     OPEN_TO_OTHERS = "phlare.W002"
     DOUBTFUL_VALUE = "phlare.W003"

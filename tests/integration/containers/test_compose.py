@@ -6,6 +6,7 @@ Compose itself resolves the file. One Debian image stands in for those of Postgr
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import time
@@ -21,6 +22,7 @@ from tests.support.cluster.launcher import ROOT
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.hosts.containers import Container, Engine, engine
 from tests.support.hosts.images import Image, build
+from tests.support.hosts.units import settings_of
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -57,7 +59,9 @@ def resolved_services() -> dict[str, Any]:
     folder = ROOT / "deploy" / "compose"
     compose = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     options = ["-f", str(folder / "compose.yaml"), "--env-file", str(folder / ".env.example")]
-    return dict(json.loads(subprocess.check_output([*compose, *options, "config", "--format=json"]))["services"])
+    secrets = {name: f"the-{name}" for name, (value,) in settings_of(folder / ".env.example").items() if not value}
+    resolved = subprocess.check_output([*compose, *options, "config", "--format=json"], env={**os.environ, **secrets})
+    return dict(json.loads(resolved)["services"])
 
 
 class Project:

@@ -55,6 +55,7 @@ class Deployment:
             "PHLARE_REDIS_URL": f"redis://{_LOOPBACK}:{self.ports['redis']}/0",
             "PHLARE_DATABASE_URL": database_url.replace(str(direct_port), str(self.database.port)),
             "PHLARE_DATABASE_CONNECTIONS": "4",
+            "PHLARE_SECRET_KEY": "the-key-of-the-cluster",
             "PHLARE_ADMIN_TOKEN": "the-token-of-the-operator",
             "PHLARE_METRICS_TOKEN": METRICS_TOKEN,
             "PHLARE_ACCESS_ENABLED": "1",

@@ -236,6 +236,8 @@ class Fleet:
         return {
             **environment_file("phlareweb.env"),
             **environment_file("secrets.env"),
+            "PHLARE_SECRET_KEY": "the-key-of-the-cluster",
+            "PHLARE_ADMIN_TOKEN": "the-token-of-the-operator",
             "PHLARE_REDIS_URL": f"redis://{redis_host}:{_REDIS_PORT}/0",
             "PHLARE_DATABASE_URL": f"postgresql://phlare:change-me@{data}:{_POSTGRESQL_PORT}/phlare",
             "PHLARE_S3_BUCKET": BUCKET,

@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 import yaml
 
+from phlareweb.config.credentials import PLACEHOLDERS
 from phlareweb.settings import INGEST, PHLARE_ENVIRONMENT
 from phlareweb.up import plan
 from phlareweb.up.plan import Options
-from tests.support.hosts.units import read_unit, settings_of
+from tests.support.hosts.units import environment_file, read_unit, settings_of
 
 ROOT = Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "deploy"
@@ -150,6 +151,31 @@ def test_every_deployment_sets_the_required_variables() -> None:
     assert data.keys() >= MUST_BE_SET
     files = [settings_of(DEPLOY / "systemd" / name) for name in ("phlareweb.env", "secrets.env")]
     assert {name for file in files for name in file} >= MUST_BE_SET
+
+
+def test_no_template_has_a_working_secret() -> None:
+    (secret,) = [manifest for manifest in MANIFESTS if manifest["kind"] == "Secret"]
+    assert secret["metadata"]["labels"] == {"app": "secrets"}, "upgrade.sh skips it by this label"
+    for template in (secret["stringData"], environment_file("secrets.env")):
+        assert {value for name, value in template.items() if name.endswith(("_KEY", "_TOKEN"))} <= PLACEHOLDERS
+    example = settings_of(DEPLOY / "compose" / ".env.example")
+    assert {name for name, (value,) in example.items() if value} == {"S3_ACCESS_KEY_ID"}
+    compose = (DEPLOY / "compose" / "compose.yaml").read_text(encoding="utf-8")
+    assert set(re.findall(r"\$\{(.*?)\}", compose)) == {f"{name}:?" for name in example}
+
+
+@pytest.mark.parametrize(
+    "name", ["compose/compose.yaml", "kubernetes/settings.yaml", "single/kubernetes.yaml", "systemd/phlareweb.env"]
+)
+def test_added_receivers_may_not_call_private_networks(name: str) -> None:
+    assert re.search(r"FORBIDDEN_NETWORKS(=|: |, value: )private", (DEPLOY / name).read_text(encoding="utf-8"))
+
+
+def test_every_container_declares_the_resources_that_a_quota_demands() -> None:
+    for manifest in MANIFESTS:
+        for container in manifest.get("spec", {}).get("template", {}).get("spec", {}).get("containers", ()):
+            declared = {kind: set(amounts) for kind, amounts in container.get("resources", {}).items()}
+            assert declared == {"requests": {"cpu", "memory"}, "limits": {"memory"}}, container["name"]
 
 
 def test_each_ingester_has_a_zone_a_stable_id_and_its_own_volume() -> None:

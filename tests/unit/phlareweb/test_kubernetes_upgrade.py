@@ -26,7 +26,7 @@ case "$*" in
 esac
 """
 BEFORE = [
-    "apply app notin (migrate, ingester, worker, beat, web)",
+    "apply app notin (migrate, ingester, worker, beat, web, secrets)",
     "delete job migrate --ignore-not-found",
     "apply app=migrate",
     "apply app=ingester",
