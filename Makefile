@@ -105,6 +105,9 @@ clients: kernels  ## Run the newest release of each profiler against a real serv
 containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed
 	PHLARE_CONTAINERS=1 $(PYTEST) tests/integration/containers $(ARGS)
 
+kubernetes: $(VENV)/dev.stamp  ## Apply the manifests to a real API server with a quota; needs etcd, kube-apiserver and kubectl
+	PHLARE_KUBERNETES=1 $(PYTEST) tests/integration/kubernetes $(ARGS)
+
 contract: $(VENV)/dev.stamp  ## Record what a release promises: make contract CHECKOUT=/folder/with/its/own/.venv
 	$(BIN)/python -m tests.integration.contracts.record $(or $(CHECKOUT),.)
 

@@ -13,9 +13,13 @@ import os
 import resource
 import signal
 import sys
+import tempfile
 from functools import partial
 from pathlib import Path
 
+from phlareweb.host import server_process  # noqa: F401
+
+# isort: split
 from granian.constants import Interfaces, Loops
 from granian.errors import FatalError
 from granian.http import HTTP1Settings
@@ -35,6 +39,17 @@ _WSGI_MODULE = "phlareweb.wsgi"
 def main() -> None:
     """Serve until SIGTERM or SIGINT."""
     arguments = _arguments()
+    os.environ.setdefault("PHLARE_BIND", arguments.host)  # for the warning about open ports
+    if arguments.workers == 1 or os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
+        _serve(arguments)
+        return
+    # Without a shared folder, each scrape would get the counters of whichever worker responds.
+    with tempfile.TemporaryDirectory(prefix="phlareweb-metrics-") as folder:
+        os.environ["PROMETHEUS_MULTIPROC_DIR"] = folder
+        _serve(arguments)
+
+
+def _serve(arguments: argparse.Namespace) -> None:
     chosen = web_server(Environment(os.environ))
     connections = connections_within(_raise_open_files(MAX_CONNECTIONS + OTHER_FILES))
     server = Server(

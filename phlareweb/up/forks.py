@@ -16,21 +16,10 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from phlareweb.host.home import HOME
+from phlareweb.host.server_process import READ_AT_EXEC, SINGLE_THREADED
 from phlareweb.up.launch import adopt_orphans, launcher
 
 FORK_SERVER = (sys.executable, "-m", "phlareweb.up.fork_server")
-#: Variables that Python and malloc only read at startup. A forked process inherits their effect from its parent.
-READ_AT_EXEC = {
-    "PYTHONUNBUFFERED": "1",
-    # Per-thread malloc arenas would only make idle processes larger.
-    "MALLOC_ARENA_MAX": "2",
-    # Head columns are megabytes in size, and mmapped memory returns to the OS as soon as it is freed. By default,
-    # malloc raises this threshold after the first free, and later columns fragment the heap.
-    "MALLOC_MMAP_THRESHOLD_": str(512 * 1024),
-    "MALLOC_TRIM_THRESHOLD_": str(4 * 1024 * 1024),
-}
-#: Stop OpenBLAS and Arrow's unused jemalloc from starting threads, which would not survive a fork.
-SINGLE_THREADED = {"OPENBLAS_NUM_THREADS": "1", "JE_ARROW_MALLOC_CONF": "background_thread:false"}
 #: Variables that are read once during imports. At import, prometheus_client only checks whether
 #: PROMETHEUS_MULTIPROC_DIR is set; it reads the value later.
 WHILE_LOADING = {**READ_AT_EXEC, **SINGLE_THREADED, "PROMETHEUS_MULTIPROC_DIR": os.devnull}

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
-from phlareweb.up.forks import FORK_SERVER, READ_AT_EXEC, SINGLE_THREADED
+from phlareweb.host.server_process import READ_AT_EXEC, SINGLE_THREADED
+from phlareweb.up.forks import FORK_SERVER
 from phlareweb.up.machine import Rules
 
 #: Start stages. Migration, compilation, static files and Redis are independent and come first; the web server does not

@@ -5,6 +5,7 @@ Subprocesses start on demand and exit after an idle timeout, so an idle web serv
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 import sys
@@ -90,7 +91,11 @@ class ReaderProcesses:
                 return process
         limits = [str(self._limits.file_seconds), str(self._limits.memory_bytes)]
         command = [sys.executable, "-m", self._program, *limits]
-        return subprocess.Popen(command, cwd=self._folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        # OpenBLAS reserves memory for a thread per core, which on a large host would use up the memory limit.
+        environment = {**os.environ, "OPENBLAS_NUM_THREADS": "1"}
+        return subprocess.Popen(
+            command, cwd=self._folder, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
 
     def _release(self, process: subprocess.Popen[bytes]) -> None:
         timer = threading.Timer(self._limits.idle_seconds, self._end_idle, (process,))

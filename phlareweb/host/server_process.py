@@ -1,0 +1,46 @@
+"""Importing this module prepares a server process, whether ``up``, a service manager or a shell has started it.
+
+Entry points import it first: before ``ingest``, which it makes importable, and before numpy, which it configures.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from importlib import import_module
+
+from phlareweb.host.home import HOME, IS_INSTALLED
+from phlareweb.host.user_folders import user_cache_folder
+
+#: The settings of glibc's malloc, by variable: the parameter of ``mallopt`` and its value.
+_MALLOC = {
+    # Per-thread malloc arenas would only make idle processes larger.
+    "MALLOC_ARENA_MAX": (-8, 2),
+    # Head columns are megabytes in size, and mmapped memory returns to the OS as soon as it is freed. By default,
+    # malloc raises this threshold after the first free, and later columns fragment the heap.
+    "MALLOC_MMAP_THRESHOLD_": (-3, 512 * 1024),
+    "MALLOC_TRIM_THRESHOLD_": (-1, 4 * 1024 * 1024),
+}
+#: Variables that Python and malloc only read at startup. A forked process inherits their effect from its parent.
+READ_AT_EXEC = {"PYTHONUNBUFFERED": "1", **{name: str(value) for name, (_, value) in _MALLOC.items()}}
+#: Stop OpenBLAS and Arrow's unused jemalloc from starting threads. These would not survive a fork, and OpenBLAS
+#: reserves tens of megabytes per core, which count towards the memory limit of a file reader.
+SINGLE_THREADED = {"OPENBLAS_NUM_THREADS": "1", "JE_ARROW_MALLOC_CONF": "background_thread:false"}
+
+
+def _tune_malloc() -> None:
+    """Apply the settings that are not in the environment, and pass them on to child processes."""
+    missing = [name for name in _MALLOC if name not in os.environ]
+    if missing and (mallopt := getattr(import_module("ctypes").CDLL(None), "mallopt", None)):  # not on macOS
+        for name in missing:
+            mallopt(*_MALLOC[name])
+            os.environ[name] = READ_AT_EXEC[name]
+
+
+sys.path.insert(0, str(HOME))
+if IS_INSTALLED:
+    # The package directory may be read-only, and kernels cached there would remain after uninstalling.
+    os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
+if os.environ.get("PHLARE_ROLE"):  # commands and tests import the entry points too
+    os.environ.update(SINGLE_THREADED)
+    _tune_malloc()
