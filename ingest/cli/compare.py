@@ -8,19 +8,23 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, NoReturn
+from typing import Any
 
 import click
 
 from ingest.cli.comparison_formats import FORMATS, Limit
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import print_json
-from ingest.cli.query import QueryOptions, range_options
+from ingest.cli.output import print_json, printable
+from ingest.cli.selection import CPU_TYPE, TYPE_HELP, QueryOptions, range_options, with_service
+from ingest.cli.server import Server
 from ingest.text.units import no_time, parse_percentage, parse_time_ns
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
 #: The smallest threshold that the server accepts, in percentage points.
 _MIN_POINTS = 0.1
+#: September 2001. An earlier Unix time, such as 42 or 1.5, is the name of a release.
+_MIN_TIME_NS = 10**18
+_MAX_LISTED_RELEASES = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +56,10 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @click.command()
-@click.option("--base", required=True, help="The release to compare with: labels, a selector, or a time.")
-@click.option("--head", required=True, help="The release to check, given as labels, a selector or a time.")
+@click.option("--base", required=True, help="The release to compare with: its name, labels, a selector, or a time.")
+@click.option("--head", required=True, help="The release to check, given in the same way.")
 @click.option("--service", default="", help="Only this service.")
-@click.option("--type", "profile_type", default="", help="Profile type; `phlare types` lists them.")
+@click.option("--type", "profile_type", default="", help=TYPE_HELP)
 @click.option(
     "--fail-if",
     "limit",
@@ -94,17 +98,17 @@ def compare(
 ) -> None:
     """Show which routes and functions changed significantly between two releases, and why.
 
-    phlare compare --base 'version="1.4.0"' --head 'version="1.5.0"' --service checkout
+    phlare compare --base 1.4.0 --head 1.5.0 --service checkout
 
-    Instead of labels you can give a time. That side then starts at this time and has the same length as the range
+    Instead of a release you can give a time. That side then starts at this time and has the same length as the range
     between --from and --until.
 
     Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, 2 usage error or failed
     request.
     """
     fails = _limit(limit)
-    left, right = (_side(text, service, start, until) for text in (base, head))
     server = context.server()
+    left, right = (_side(server, text, service, start, until) for text in (base, head))
     selection = dict(QueryOptions(right.selector, profile_type, right.start, right.until).parameters(server))
     parameters = [
         (f"{side}_{name}", value)
@@ -134,31 +138,35 @@ def _limit(text: str) -> Limit:
     return Limit(found[1], points)
 
 
-def _side(text: str, service: str, start: str, until: str) -> ComparedRelease:
-    """Parse ``--base`` or ``--head``, which may be labels, a selector or a time."""
-    if "=" not in text and "{" not in text:
-        return _from_time(text, service, start, until)
-    front, brace, rest = text.partition("{")
-    labels = rest.rstrip().removesuffix("}") if brace else text
-    return ComparedRelease(f"{front if brace else ''}{{{_joined(labels, service)}}}", start, until)
+def _side(server: Server, text: str, service: str, start: str, until: str) -> ComparedRelease:
+    """Parse ``--base`` or ``--head``, which may be labels, a selector, a time or the name of a release."""
+    if "=" in text or "{" in text:
+        return ComparedRelease(with_service(text if "{" in text else f"{{{text}}}", service), start, until)
+    now_ns, selector = time.time_ns(), with_service("{}", service)
+    begins_ns = parse_time_ns(text, now_ns)
+    if begins_ns is None or begins_ns < _MIN_TIME_NS:
+        release = _release_selector(server, text, ComparedRelease(selector, start, until))
+        return ComparedRelease(with_service(release, service), start, until)
+    ends_ns = begins_ns + max(_parse_time(until, now_ns) - _parse_time(start, now_ns), 0)
+    return ComparedRelease(selector, str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
 
 
-def _joined(labels: str, service: str) -> str:
-    named = f"service_name={json.dumps(service, ensure_ascii=False)}" if service else ""
-    return ", ".join(part for part in (labels.strip().rstrip(","), named) if part)
-
-
-def _from_time(text: str, service: str, start: str, until: str) -> ComparedRelease:
-    now_ns = time.time_ns()
-    begins_ns, start_ns, until_ns = (_parse_time(one, now_ns) for one in (text, start, until))
-    ends_ns = begins_ns + max(until_ns - start_ns, 0)
-    return ComparedRelease(f"{{{_joined('', service)}}}", str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
+def _release_selector(server: Server, name: str, within: ComparedRelease) -> str:
+    """Return the selector of a release. An unknown name is a usage error, so that a typo cannot pass a CI gate."""
+    any_query = [("query", within.selector), ("profile_type", CPU_TYPE), ("from", "now-1m")]
+    label = server.get("/api/v1/releases", any_query)["label"] or "version"
+    selection = [("query", within.selector), ("from", within.start), ("until", within.until)]
+    names = server.get(f"/api/v1/labels/{label}/values", selection)["names"]
+    if name not in names:
+        known = printable(", ".join(names[-_MAX_LISTED_RELEASES:])) or "none"
+        raise click.UsageError(
+            f"{name!r} is neither a time nor a value of the label {printable(label)} from {within.start} until "
+            f"{within.until}. Releases in that range: {known}."
+        )
+    return f"{{{label}={json.dumps(name, ensure_ascii=False)}}}"
 
 
 def _parse_time(text: str, now_ns: int) -> int:
-    timestamp_ns = parse_time_ns(text, now_ns)
-    return _reject(text) if timestamp_ns is None else timestamp_ns
-
-
-def _reject(text: str) -> NoReturn:
-    raise click.UsageError(f'{no_time(text)} To select a release, write its labels, such as version="1.5.0".')
+    if (timestamp_ns := parse_time_ns(text, now_ns)) is None:
+        raise click.UsageError(no_time(text))
+    return timestamp_ns

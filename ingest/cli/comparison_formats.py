@@ -6,7 +6,7 @@ Function names are untrusted input, so every format escapes them.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 from xml.etree import ElementTree
@@ -16,7 +16,15 @@ from ingest.text.route_patterns import handler_title
 from ingest.text.units import quantity
 
 _MAX_ROWS: Final = 20
-_PER_CALL: Final = ("base CPU", "head CPU", "base queries", "head queries", "points")
+#: Further columns, which appear if the measure changed for any route: its change field, and how to show one side.
+_IF_CHANGED: Final[Mapping[str, tuple[str, Callable[[Mapping[str, Any]], str]]]] = {
+    "duration": ("duration_change", lambda side: _time(side["duration_ns"])),
+    "SQL time": ("sql_time_change", lambda side: _time(side["sql_ns"])),
+    "failed": (
+        "failure_change",
+        lambda side: "-" if side["failure_rate"] is None else f"{100 * side['failure_rate']:.1f} %",
+    ),
+}
 _ALL: Final = "(all)"
 _LOAD: Final = "Cannot tell a change of load from a regression."
 
@@ -51,8 +59,9 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     """Return the summary, followed by tables of the routes, tasks and functions that changed."""
     lines = [printable(text) for text in (*_summary(result), result.get("upgrade_sentence"), *_remarks(result)) if text]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
-        per_call = [[*_costs(one), _title(one) or _ALL] for one in handlers]
-        lines += ["", table([*_PER_CALL, "route or task"], per_call, right=(0, 1, 2, 3, 4))]
+        head, costs = _costs(handlers)
+        per_call = [[*cells, _title(handler) or _ALL] for handler, cells in zip(handlers, costs, strict=True)]
+        lines += ["", table([*head, "route or task"], per_call, right=range(len(head)))]
     # Beside verdicts on routes, only the functions that the summary names are of interest.
     listed = [one for one in result["findings"] if not result.get("per_call") or one["function"] in result["named"]]
     rows = [[*_numbers(one), _why(one), one["function"]] for one in listed[:_MAX_ROWS]]
@@ -74,8 +83,10 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     for text in _remarks(result):
         lines += ["", _code(text) if result.get("not_compared") else printable(text)]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
-        lines += ["", f"| route or task | {' | '.join(_PER_CALL)} |", f"| --- |{' ---: |' * len(_PER_CALL)}"]
-        lines += [f"| {' | '.join([_code(_title(one)) if one['name'] else _ALL, *_costs(one)])} |" for one in handlers]
+        head, costs = _costs(handlers)
+        lines += ["", f"| route or task | {' | '.join(head)} |", f"| --- |{' ---: |' * len(head)}"]
+        for handler, cells in zip(handlers, costs, strict=True):
+            lines.append(f"| {' | '.join([_code(_title(handler)) if handler['name'] else _ALL, *cells])} |")
     certain = [one for one in result["findings"] if one["is_certain"]][:_MAX_ROWS]
     if certain:
         lines += ["", "| function | base | head | points | |", "| --- | ---: | ---: | ---: | --- |"]
@@ -118,10 +129,30 @@ def _numbers(one: Mapping[str, Any]) -> list[str]:
     return [f"{100 * one['left_share']:.1f} %", f"{100 * one['right_share']:.1f} %", f"{one['points']:+.1f}"]
 
 
-def _costs(one: Mapping[str, Any]) -> list[str]:
-    sides = one["left"], one["right"]
-    cpu = [quantity(round(side["cpu_ns"]), "nanoseconds") for side in sides]
-    return [*cpu, *(f"{side['queries']:.1f}" for side in sides), f"{one['points']:+.1f}"]
+def _costs(handlers: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
+    """Return the column titles, and each handler's figures per call."""
+    columns: dict[str, Callable[[Mapping[str, Any]], str]] = {
+        "CPU": lambda side: _time(side["cpu_ns"]),
+        "queries": lambda side: f"{side['queries']:.1f}",
+    }
+    columns |= {name: shown for name, (field, shown) in _IF_CHANGED.items() if any(row.get(field) for row in handlers)}
+    rows = [
+        [
+            *(shown(handler[side]) for shown in columns.values() for side in ("left", "right")),
+            _points(handler["points"]),
+        ]
+        for handler in handlers
+    ]
+    return [*(f"{side} {name}" for name in columns for side in ("base", "head")), "points"], rows
+
+
+def _points(points: float) -> str:
+    """Format a share of the service's earlier total. Beyond all of it, the figures per call say more."""
+    return "over +100" if points > 100 else f"{points:+.1f}"
+
+
+def _time(time_ns: float | None) -> str:
+    return "-" if time_ns is None else quantity(round(time_ns), "nanoseconds")
 
 
 def _code_points(one: Mapping[str, Any]) -> float:

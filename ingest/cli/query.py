@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
-from functools import wraps
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,60 +14,18 @@ import click
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, print_json, printable, share, table
 from ingest.cli.per_call import top_per_call
+from ingest.cli.selection import CPU_TYPE, QueryOptions, range_options, selection_options
 from ingest.cli.server import Server
 from ingest.cli.typed_options import COUNT, PERCENTAGE
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
-#: The default profile type if the selector specifies none and several exist.
-_PREFERRED = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: Matches a one-word selector: a series name, or a service name given by mistake.
-_WORD = re.compile(r"[\w.-]+")
-
-
-@dataclass(frozen=True, slots=True)
-class QueryOptions:
-    """The selector, profile type and time range as given on the command line."""
-
-    selector: str
-    profile_type: str
-    start: str
-    until: str
-
-    def parameters(self, server: Server) -> list[tuple[str, str]]:
-        """Return the query parameters.
-
-        If no profile type was given, CPU is used. If there are no CPU profiles, the only type that has data is used.
-        """
-        profile_type = self.profile_type
-        if not profile_type and ":" not in self.selector.partition("{")[0]:
-            profile_type = _type_of(server, self)
-        given = {"query": self.selector, "from": self.start, "until": self.until, "profile_type": profile_type}
-        return [(name, value) for name, value in given.items() if value]
-
-
-def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the ``--from`` and ``--until`` options to a command."""
-    until = click.option("--until", default="now", show_default=True, help="End of the time range.")
-    start = click.option(
-        "--from", "start", default="now-1h", show_default=True, help="Start: now-30m, 2h ago, a date or Unix time."
-    )
-    return start(until(command))
-
-
-def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select profiles to a command.
-
-    The command receives their values in its ``chosen`` parameter.
-    """
-
-    @wraps(command)
-    def run(selector: str, profile_type: str, start: str, until: str, **more: Any) -> Any:
-        return command(chosen=QueryOptions(selector, profile_type, start, until), **more)
-
-    kind = click.option("--type", "profile_type", default="", help="Profile type; `phlare types` lists them.")
-    return click.argument("selector", default="{}")(kind(range_options(run)))
+_WALL_TYPE = "wall:wall:nanoseconds:wall:nanoseconds"
+#: Matches a selector for the calls of a route or task.
+_OF_CALLS = re.compile(r"[{,]\s*(route|task)\s*=")
+#: Calls are shown by wall time if less than this fraction of it is CPU time.
+_MIN_CPU_SHARE = 0.5
 
 
 @click.command()
@@ -113,18 +69,19 @@ def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> N
 @selection_options
 @server_options
 def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> None:
-    """List the functions with the highest self value."""
+    """List the functions with the highest self value.
+
+    The default type is CPU time. For a route or task that mostly waits, the table shows wall time instead.
+    """
     server = context.server()
     if per_call:
         top_per_call(server, dict(chosen.parameters(server)), limit, context.as_json)
         return
-    parameters = [*chosen.parameters(server), ("limit", str(limit))]
-    if not context.as_json:  # scripts look functions up by their plain names
-        parameters.append(("by_file", "true"))
-    result = server.get("/api/v1/top", parameters)
-    if context.as_json:
-        print_json(result)
+    parameters = dict(chosen.parameters(server), limit=str(limit))
+    if context.as_json:  # scripts rely on the default type, and look functions up by their plain names
+        print_json(server.get("/api/v1/top", list(parameters.items())))
         return
+    result = _top(server, chosen, parameters | {"by_file": "true"})
     whole, unit = result["total"], result["unit"]
     rows = [
         [amount(one["self"], unit), share(one["self"], whole), amount(one["total"], unit), share(one["total"], whole),
@@ -163,7 +120,7 @@ def diff(
     server = context.server()
     right = dict(chosen.parameters(server))
     left = {
-        "query": against or chosen.selector,
+        "query": replace(chosen, selector=against).resolved(server).selector if against else right["query"],
         "from": earlier(chosen.start, before) if before else against_from or chosen.start,
         "until": earlier(chosen.until, before) if before else against_until or chosen.until,
     }
@@ -251,47 +208,25 @@ def earlier(time_text: str, by: str) -> str:
     return f"now-{format_duration((now_ns - timestamp_ns) // 1_000_000 / 1000 + seconds)}"
 
 
-def _without_alternates(types: list[str]) -> list[str]:
-    """Return the types without the second type of an uploaded file: another time unit, or perf's sample count."""
-    in_nanoseconds = {one.partition(":nanoseconds:")[0] for one in types if ":nanoseconds:" in one}
-    main = [one for one in types if ":nanoseconds:" in one or one.rsplit(":", 3)[0] not in in_nanoseconds]
-    if len(main) == 2 and len({one.partition(":")[0] for one in main}) == 1:
-        return [one for one in main if not one.endswith(":samples:count::")]
-    return main
-
-
-def _type_of(server: Server, chosen: QueryOptions) -> str:
-    """Return the default profile type: CPU if the selection has CPU profiles, otherwise the only type with data."""
-    known = _types_of(server, chosen)
-    if _PREFERRED in known:
-        return _PREFERRED
-    if len(main := _without_alternates(known)) == 1:
-        return main[0]
-    if known:
-        raise click.UsageError("Choose a profile type with --type: " + ", ".join(printable(one) for one in known))
-    range_text = f"from {chosen.start} until {chosen.until}"
-    if _WORD.fullmatch(chosen.selector):
-        raise click.UsageError(
-            f"Nothing is named {chosen.selector} {range_text}. For a service write "
-            f"'{{service_name=\"{chosen.selector}\"}}'."
-        )
-    if chosen.selector.strip() == "{}":
-        raise click.ClickException(f"There is no data {range_text}: run `phlare doctor` to find out why.")
-    raise click.ClickException(f"No profile matches {printable(chosen.selector)} {range_text}.")
-
-
-def _types_of(server: Server, chosen: QueryOptions) -> list[str]:
-    parameters = [("query", chosen.selector), ("from", chosen.start), ("until", chosen.until)]
-    result = server.get("/api/v1/series", [*parameters, ("labels", "__profile_type__")])
-    return sorted({one["__profile_type__"] for one in result["series"] if "__profile_type__" in one})
+def _top(server: Server, chosen: QueryOptions, parameters: dict[str, str]) -> dict[str, Any]:
+    """Return the top functions. Without ``--type``, calls that mostly wait are shown by wall time, not CPU time."""
+    result: dict[str, Any] = server.get("/api/v1/top", list(parameters.items()))
+    is_default = not chosen.profile_type and parameters.get("profile_type") == CPU_TYPE
+    if is_default and _OF_CALLS.search(chosen.selector):
+        wall: dict[str, Any] = server.get("/api/v1/top", list((parameters | {"profile_type": _WALL_TYPE}).items()))
+        if result["total"] < _MIN_CPU_SHARE * wall["total"]:
+            cpu = share(result["total"], wall["total"])
+            click.echo(f"Wall time, because only {cpu} of these calls' time is CPU time. --type cpu shows that part.")
+            return wall
+    return result
 
 
 def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:
     """If the chosen profile type has no profiles, print a warning that lists the available types."""
     if profiles or not chosen.profile_type:
         return
-    known = _types_of(server, chosen)
-    if known and chosen.profile_type not in known:
+    known = chosen.resolved(server).types(server)
+    if known and not any(chosen.profile_type in type_id for type_id in known):
         listed = ", ".join(printable(one) for one in known)
         click.echo(f"No profile has the type {printable(chosen.profile_type)}. Available types: {listed}", err=True)
 

@@ -37,6 +37,8 @@ def sent_parameters(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     def get(_server: Server, path: str, parameters: Parameters = ()) -> dict[str, Any]:
         if path == "/api/v1/series":
             return {"series": [{"__profile_type__": "process_cpu:cpu:nanoseconds:cpu:nanoseconds"}]}
+        if path in ("/api/v1/releases", "/api/v1/labels/build/values"):
+            return {"label": "build", "names": ["1.4.0", "42"]}
         seen.update(parameters)
         return comparison(
             finding("render", 3.0), finding("parse", -4.0, is_cause=False), finding("luck", 9, is_certain=False)
@@ -83,8 +85,13 @@ def test_base_and_head_accept_a_selector_or_a_timestamp(sent_parameters: dict[st
         "now",
         "1.0",
     )
+
+
+def test_base_and_head_accept_the_names_of_existing_releases(sent_parameters: dict[str, str]) -> None:
+    assert CliRunner().invoke(cli, ["compare", "--base", "1.4.0", "--head", "42"]).exit_code == 1
+    assert (sent_parameters["left_query"], sent_parameters["right_query"]) == ('{build="1.4.0"}', '{build="42"}')
     wrong = CliRunner().invoke(cli, ["compare", "--base", "1.4.0", "--head", "1.5.0"])
-    assert (wrong.exit_code, "version=" in wrong.output) == (2, True)
+    assert (wrong.exit_code, "1.4.0, 42" in wrong.output) == (2, True)
 
 
 @pytest.mark.parametrize("error", [RejectedError(503, "unavailable", "later"), ServerUnreachableError("nobody")])
@@ -133,3 +140,9 @@ def test_a_slower_route_fails_and_its_name_stays_text() -> None:
     assert [bool(Limit("+", points).exceeded(result)) for points in (2, 6)] == [True, False]
     assert r"| ``a`b\|c<script>\x1b[31m`` | 21 ms | 38 ms | 3.0 | 41.0 | +5.0 |" in as_markdown(result, Limit("+", 2))
     assert "\x1b" not in as_text(result, Limit("+", 2)) + as_junit(result, Limit("+", 2))
+
+
+def test_a_route_that_waits_much_longer_shows_its_durations_and_no_absurd_points() -> None:
+    left, right = ({"cpu_ns": 1e6, "queries": 0, "duration_ns": duration_ns} for duration_ns in (1e8, 2.1e9))
+    route = {"name": "/a", "left": left, "right": right, "points": 2000.0, "duration_change": "grew"}
+    assert "| 100 ms | 2.1 s | over +100 |" in as_markdown(comparison(handlers=[route]), Limit("+", 2))

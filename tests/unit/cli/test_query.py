@@ -6,10 +6,15 @@ from typing import Any
 
 import click
 import pytest
+from click.testing import CliRunner
 
-from ingest.cli.query import QueryOptions, call_tree, earlier
+from ingest.cli.main import cli
+from ingest.cli.query import call_tree, earlier
+from ingest.cli.selection import QueryOptions
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+WALL = "wall:wall:nanoseconds:wall:nanoseconds"
 HEAP = [f"memory:{kind}:space:bytes" for kind in ("alloc_space:bytes", "inuse_space:bytes")]
 
 
@@ -35,6 +40,53 @@ def test_the_type_is_that_of_the_selected_series() -> None:
     assert chosen_type('{service_name="web"}', served) == CPU
 
 
+@pytest.mark.parametrize(
+    ("selector", "service", "query"),
+    [
+        ("web", "", '{service_name="web"}'),
+        ("{}", "web", '{service_name="web"}'),
+        ('{route="/a",}', "web", '{route="/a", service_name="web"}'),
+    ],
+)
+def test_a_service_is_selected_by_its_name(selector: str, service: str, query: str) -> None:
+    parameters = QueryOptions(selector, "", "now-1h", "now", service).parameters(Served(web=[CPU]))  # type: ignore[arg-type]
+    assert dict(parameters)["query"] == query
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [("wall", WALL), ("CPU", CPU), ("memory", HEAP[1]), ("alloc", HEAP[0]), ("calls", "calls:calls:count::")],
+)
+def test_a_part_of_a_type_selects_the_usual_type(typed: str, expected: str) -> None:
+    others = ["call_samples:wall:nanoseconds::", "call_samples:cpu:nanoseconds::", "wall:sample:count:wall:nanoseconds"]
+    served = Served(web=[CPU, WALL, *HEAP, *others, "calls:calls:count::", "calls:duration:nanoseconds::"])
+    assert dict(QueryOptions("web", typed, "now-1h", "now").parameters(served))["profile_type"] == expected  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "wall_ns", "expected"),
+    [
+        (['{route="/a"}'], 1000, WALL),
+        (['{route="/a"}'], 150, CPU),
+        (['{route="/a"}', "--type=cpu"], 1000, CPU),
+        (['{route="/a"}', "--json"], 1000, CPU),
+        ([], 1000, CPU),
+    ],
+)
+def test_top_shows_wall_time_for_a_route_that_waits(arguments: list[str], wall_ns: int, expected: str) -> None:
+    def top(name: str, total: int) -> ScriptedResponse:
+        functions = [{"name": name, "self": total, "total": total}]
+        return ScriptedResponse(
+            200, {"total": total, "unit": "nanoseconds", "profiles": 1, "count": 1, "functions": functions}
+        )
+
+    types = ScriptedResponse(200, {"series": [{"__profile_type__": CPU}, {"__profile_type__": WALL}]})
+    with serving(types, top(CPU, 100), top(WALL, wall_ns)) as server:
+        output = CliRunner().invoke(cli, ["top", "--url", server.url, *arguments]).output
+    assert expected in output
+    assert ("only 10.0 % of these calls' time is CPU time" in output) == (expected == WALL)
+
+
 def test_ambiguous_profile_type_error_lists_the_candidates() -> None:
     with pytest.raises(click.UsageError, match=r"alloc_space.*inuse_space"):
         chosen_type('{service_name="cart"}', Served(cart=HEAP))
@@ -42,7 +94,11 @@ def test_ambiguous_profile_type_error_lists_the_candidates() -> None:
 
 @pytest.mark.parametrize(
     ("selector", "says"),
-    [("shop", r'\{service_name="shop"\}'), ("{}", "no data"), ('{service_name="nobody"}', "No profile matches")],
+    [
+        ("shop", "No service or series is named shop"),
+        ("{}", "no data"),
+        ('{service_name="nobody"}', "No profile matches"),
+    ],
 )
 def test_selector_without_matches_is_reported(selector: str, says: str) -> None:
     with pytest.raises(click.ClickException, match=says):
