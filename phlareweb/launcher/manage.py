@@ -14,6 +14,7 @@ from phlareweb.host.data_dir import default_data_dir
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.local_servers import LocalServer
 from phlareweb.host.user_folders import user_cache_folder
+from phlareweb.launcher.command_list import help_text
 from phlareweb.up.forks import start_ahead
 
 #: Commands that read or change an existing server's data.
@@ -34,6 +35,9 @@ _INFO_OPTIONS = frozenset({"-h", "--help", "--version"})
 
 def run(argv: Sequence[str]) -> None:
     """Run the management command in ``argv``."""
+    if list(argv[1:]) in ([], ["help"], ["--help"], ["-h"]):
+        print(help_text())
+        return
     if IS_INSTALLED:
         # The package directory may be read-only, and kernels cached there would remain after uninstalling.
         os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))

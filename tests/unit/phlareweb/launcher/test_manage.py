@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -104,6 +105,14 @@ def test_help_mentions_up_without_installed_dependencies(tmp_path: Path) -> None
         ended = subprocess.run(command, cwd=manage.HOME, env=clean_environment(), capture_output=True, text=True)
         assert "Traceback" not in ended.stderr
         assert " up" in ended.stdout + ended.stderr
+
+
+@pytest.mark.parametrize("arguments", [[], ["--help"], ["help"]])
+def test_help_lists_our_commands_and_not_djangos(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    manage.run(["phlareweb", *arguments])
+    listed = set(re.findall(r"^  (\w+)  +\w", capsys.readouterr().out, re.MULTILINE))
+    ours = {path.stem for path in manage.HOME.glob("[a-z]*/management/commands/[a-z]*.py")} - {"makemigrations"}
+    assert listed == ours | {"createsuperuser", "changepassword"}
 
 
 def test_every_client_command_has_help() -> None:
