@@ -5,7 +5,6 @@ Errors are always reported. Under ``phlare run``, a link to the profile and a su
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import threading
@@ -109,15 +108,14 @@ class RunReporter(Reporter):
         self.options = options
         self._profile = RunProfile()
         self._path = Path(options.output) if options.output else cache_path(options.service, options.start_ns)
-        self._series: dict[str, set[str]] = {}  #: values by label, for the selector of this run
+        self._has_recorded = False
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
         self._backups: list[Path] = []  #: saved in case a server that is starting never gets ready
 
     def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
         """Merge the profiles into the profile of the whole run."""
-        for name in ("service_name", "host", "pod", "process"):
-            self._series.setdefault(name, set()).add(labels.get(name, ""))
+        self._has_recorded = True
         for profile in profiles:
             self._profile.add(labels["process"], profile)
 
@@ -131,7 +129,7 @@ class RunReporter(Reporter):
         """Save the profile if necessary, and print the summary if stderr is a terminal."""
         with self._lock:
             self._has_ended = True
-            if not self._series:
+            if not self._has_recorded:
                 if not self._notices:
                     self.notice(_NOT_LOADED)
                 return
@@ -149,8 +147,7 @@ class RunReporter(Reporter):
     def _on_success(self, url: str) -> None:
         if not self._url and not self._has_ended:
             self._url = url
-            query = urlencode({"query": _selector({"service_name": {self.options.service}})})
-            say(f"phlare: profiling {self.options.service}, see {url}/explore?{query}")
+            say(f"phlare: profiling {self.options.service}, see {self._service_link()}")
 
     def _fallback(self) -> str:
         return "" if self._url else f" The profile is saved at exit; push it later with: {self._push_command()}"
@@ -177,32 +174,12 @@ class RunReporter(Reporter):
         lines = top_functions(self.options.service, profile)
         if self._url:
             missing = "" if is_complete else " (the server did not receive the whole profile)"
-            lines.append(f"This run{missing}: {self._run_link()}")
+            time_range = {"from": self.options.start_ns // _MS_NS, "until": time.time_ns() // _MS_NS + 1}
+            lines.append(f"This run{missing}: {self._service_link(**time_range)}")
         lines += [f"{'Saved until the server is ready' if self._backups else 'Saved'}: {path}" for path in paths]
         if paths and not self._url and not isinstance(self._error, ServerStartingError):
             lines.append(f"Open it on the Upload page of a server (phlareweb up), or push it: {self._push_command()}")
         return lines
 
-    def _run_link(self) -> str:
-        """Return a link to this run's profile.
-
-        The link selects the run by its host, process numbers and time range. This selection is unambiguous, because
-        concurrent runs never share a process number.
-        """
-        parameters = {
-            "query": _selector(self._series),
-            "from": self.options.start_ns // _MS_NS,
-            "until": time.time_ns() // _MS_NS + 1,
-        }
-        return f"{self._url}/explore?{urlencode(parameters)}"
-
-
-def _selector(series: Mapping[str, set[str]]) -> str:
-    matchers = []
-    for name, values in series.items():
-        if len(values) > 1:
-            escaped = ("".join(f"\\{char}" if char in r"\.+*?()|[]{}^$" else char for char in one) for one in values)
-            matchers.append(f"{name}=~{json.dumps('|'.join(sorted(escaped)), ensure_ascii=False)}")
-        elif values != {""}:
-            matchers.append(f"{name}={json.dumps(min(values), ensure_ascii=False)}")
-    return f"{{{','.join(matchers)}}}"
+    def _service_link(self, **time_range: int) -> str:
+        return f"{self._url}/service?{urlencode({'service': self.options.service, **time_range})}"
