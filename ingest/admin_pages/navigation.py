@@ -1,4 +1,4 @@
-"""The admin's sidebar, with links to the admin pages and to the pages outside the admin."""
+"""The admin's sidebar."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ from typing import Any
 
 from django.http import HttpRequest
 from django.urls import reverse
-
-from ingest.ui.shell import NAVIGATION
 
 #: Each group's title and links. A link is a title, a model (``application.model``) and an icon.
 _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
@@ -38,24 +36,6 @@ _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
         ),
     ),
 )
-#: Icons of the pages outside the admin, by their name in :data:`ingest.ui.shell.NAVIGATION`.
-_SYMBOLS = {
-    "home": "lists",
-    "explore": "local_fire_department",
-    "graph": "show_chart",
-    "libraries": "library_books",
-    "report": "summarize",
-    "alerts": "notifications_active",
-    "diff": "compare_arrows",
-    "upload": "upload_file",
-    "ring": "donut_large",
-    "inbox": "inbox",
-    "start": "rocket_launch",
-    "tokens": "key",
-    "status": "monitor_heart",
-    "limits": "speed",
-    "docs": "api",
-}
 
 
 def sidebar(request: HttpRequest) -> list[dict[str, Any]]:
@@ -68,12 +48,6 @@ def sidebar(request: HttpRequest) -> list[dict[str, Any]]:
             for name, model, icon in models
         ]
         groups.append({"title": title, "separator": True, "items": items})
-    pages = [
-        {"title": title, "icon": _SYMBOLS[name], "link": reverse(address), "active": False}
-        for name, title, address in NAVIGATION
-        if name != "admin"
-    ]
-    groups.append({"title": "Pages", "separator": True, "items": pages})
     return groups
 
 
@@ -84,7 +58,7 @@ def list_url(model: str) -> str:
 
 def pages_url(request: HttpRequest) -> str:
     """Return the URL that the site name links to."""
-    return str(reverse("explore"))
+    return str(reverse("home"))
 
 
 def _view_permission(model: str) -> Callable[[HttpRequest], bool]:

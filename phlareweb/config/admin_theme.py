@@ -26,6 +26,10 @@ def _style(request: HttpRequest) -> str:
     return str(static("phlare/admin.css"))
 
 
+def _header_style(request: HttpRequest) -> str:
+    return str(static("phlare/header.css"))
+
+
 def _script(request: HttpRequest) -> str:
     return str(static("phlare/admin.js"))
 
@@ -47,7 +51,7 @@ UNFOLD: dict[str, Any] = {
     # these changes.
     "SHOW_HISTORY": False,
     "COLORS": {"base": _BASE, "primary": _PRIMARY, "font": _FONT},
-    "STYLES": [_style],
+    "STYLES": [_header_style, _style],
     "SCRIPTS": [_script],
     "SIDEBAR": {"navigation": "ingest.admin_pages.navigation.sidebar"},
 }

@@ -1,4 +1,5 @@
 // Additions to django-unfold: the theme and time zone of the other pages, keyboard access to menus, a copy button.
+import { closableMenu } from './settings_menu.js';
 import { timeZoneButton } from './time_zone.js';
 
 /** The keys under which the pages (theme.js) and django-unfold store the theme. */
@@ -26,7 +27,11 @@ try {
   });
 } catch { /* without storage the system theme is used */ }
 
-document.addEventListener('DOMContentLoaded', timeZoneButton);
+document.addEventListener('DOMContentLoaded', () => {
+  timeZoneButton();
+  const menu = document.querySelector('.top #menu'); // absent in pop-ups and on the sign-in page
+  if (menu) closableMenu(menu);
+});
 
 document.addEventListener('alpine:initialized', () => {
   for (const control of document.querySelectorAll(CONTROLS)) {

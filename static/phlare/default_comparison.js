@@ -46,10 +46,17 @@ async function halvesOf(range, parameters, signal) {
   return halvesOf({ from: only[0] - step, until: only[0] }, parameters, signal);
 }
 
+/** The profile types of each service in a selection. */
+async function servicesIn(selection, signal) {
+  const { series } = await getPartial('/api/v1/series', { ...selection, labels: 'service_name,__profile_type__' }, signal);
+  return servicesOf(series);
+}
+
 /** Compare the two halves of a query's data in a range, if there is enough data. @returns as defaultComparison */
-export async function comparisonIn({ query, type, from, until }, nowMs, signal) {
+export async function comparisonIn({ query, type: given, from, until }, nowMs, signal) {
   const range = resolve({ from, until }, nowMs), middle = Math.floor((range.from + range.until) / 2);
-  const found = await halvesOf(range, { query, profile_type: type }, signal) ?? { ...range, cut: middle, even: true };
+  const type = given || preferredType(typesOf(await servicesIn({ ...range, query }, signal), query));
+  const found = (type && await halvesOf(range, { query, profile_type: type }, signal)) || { ...range, cut: middle, even: true };
   const back = from === 'now-1h' && until === 'now' ? '1h' : '';
   return { state: stateOf(found, back, query, type), notice: sentence(found, 'the selected time range', serviceOf(query)) };
 }
@@ -61,8 +68,7 @@ export async function comparisonIn({ query, type, from, until }, nowMs, signal) 
 export async function defaultComparison(nowMs, signal) {
   for (const [back, period] of WINDOWS) {
     const range = { from: parseTime(`now-${back}`, nowMs), until: nowMs };
-    const { series } = await getPartial('/api/v1/series', { ...range, labels: 'service_name,__profile_type__' }, signal);
-    const services = servicesOf(series);
+    const services = await servicesIn(range, signal);
     for (const service of [...services.keys()].slice(0, MAX_SERVICES)) {
       const query = queryOf(service), type = preferredType(typesOf(services, query));
       const found = await halvesOf(range, { query, profile_type: type }, signal);

@@ -1,6 +1,20 @@
-// The server's summary of what caused a change, shown above the comparison, and the statistical significance of
-// changes.
+// The table of what changed and why, shown above the comparison, and the statistical significance of changes.
+import { handlerTitle } from './alert_presets.js';
+import { percent, quantity } from './format.js';
 import { element, getJson } from './page.js';
+
+const MAX_ROWS = 6;
+const HEADLINES = { slower: 'B is slower', faster: 'B is faster' };
+const time = (value) => quantity(value, 'nanoseconds');
+/**
+ * The measures of a route: the field that marks a change, the title, the field of each side, and its format. The server
+ * prefers causes in the same order.
+ */
+const MEASURES = [
+  ['failure_change', 'failed calls', 'failure_rate', percent], ['query_change', 'queries per call', 'queries', quantity], ['sql_time_change', 'SQL time per call', 'sql_ns', time],
+  ['duration_change', 'mean duration', 'duration_ns', time], ['cpu_change', 'CPU per call', 'cpu_ns', time],
+];
+const causeDetail = ({ file, line, detail }) => [file && `${file.split('/').pop()}:${line}`, detail].filter(Boolean).join(', ');
 
 /**
  * Classify functions by a response of /api/v1/compare. Functions that it does not list are classified by size.
@@ -14,26 +28,32 @@ export function judgement({ findings, smallest_change_points: least }) {
   };
 }
 
-/** Split a summary into the leading text, then each function name in the given order with the text that follows it. */
-export function aroundNames(sentence, names) {
-  const parts = [];
-  let rest = sentence;
-  for (const name of names.filter(Boolean)) {
-    // A short name may also occur inside other words.
-    const places = rest.matchAll(parts.length ? /(?<=, called from | took the place of | in )/g : /^|(?<=[.:] )/g);
-    const at = [...places].find(({ index }) => rest.startsWith(name, index) && /^[ .,;]/.test(rest.slice(index + name.length)))?.index;
-    if (at === undefined) continue;
-    parts.push(rest.slice(0, at), name);
-    rest = rest.slice(at + name.length);
-  }
-  return [...parts, rest];
+/**
+ * The significant changes in a response of /api/v1/compare: each measure of a route or task, then each function that is a cause.
+ * @returns {{what: string, measure: string, before: string, after: string, cause: string, detail: string}[]} `cause` is a function or empty
+ */
+export function changeRows({ handlers = [], findings }) {
+  const ofHandlers = handlers.flatMap(({ label, name, method, variant, left, right, is_new: isNew, cause, ...changes }) => (
+    MEASURES.filter(([change]) => changes[change]).map(([, measure, field, shown], row) => ({
+      what: name ? handlerTitle({ [label]: name, method, variant }) || name : 'All calls', measure, before: isNew ? 'no calls' : shown(left[field]), after: shown(right[field]),
+      cause: (!row && cause?.function) || '', detail: !row && cause ? causeDetail(cause) : '',
+    }))));
+  const named = new Set(ofHandlers.map(({ cause }) => cause));
+  const ofFunctions = findings.filter((finding) => finding.is_cause && !named.has(finding.function)).map(({ function: cause, within, callers, ...overall }) => {
+    const shares = within ?? overall; // a change of load distorts the overall shares
+    return {
+      what: within?.caller ?? 'All code', measure: 'share', before: percent(shares.left_share), after: percent(shares.right_share),
+      cause, detail: !within && callers[0] ? `called from ${callers[0]}` : '',
+    };
+  });
+  return [...ofHandlers, ...ofFunctions];
 }
 
 export class Cause {
   /**
    * @param host the container of the summary
    * @param {(found: ?object) => void} onjudged receives the judgement, or null while there is none
-   * @param {(name: string) => void} onselect a function in the summary was selected
+   * @param {(name: string) => void} onselect a function in the table was selected
    */
   constructor(host, onjudged, onselect) {
     Object.assign(this, { host, onjudged, onselect, running: null });
@@ -48,15 +68,26 @@ export class Cause {
     if (signal.aborted) return;
     this.host.hidden = !response;
     if (!response) return;
-    this.say(response.verdict, response.sentence, response.why_unsure || response.caveat, response.named);
+    this.say(response.verdict, response.sentence, response.why_unsure || response.caveat, response.verdict in HEADLINES ? changeRows(response) : []);
     this.onjudged(judgement(response));
   }
 
-  say(verdict, sentence, why = '', names = []) {
+  /** Show the table with the summary folded away, or only the summary if no row can express it. */
+  say(verdict, sentence, why = '', rows = []) {
     this.host.className = `panel cause verdict-${verdict}`;
     this.host.hidden = false;
+    const parts = rows.length ? [this.table(HEADLINES[verdict], rows), element('details', {}, element('summary', {}, 'In words'), sentence)] : [sentence];
+    this.host.replaceChildren(...parts, ...(why && why !== sentence ? [element('small', {}, why)] : []));
+  }
+
+  table(headline, rows) {
     const link = (name) => element('button', { class: 'function-link', title: 'Source lines, callers and callees', onclick: () => this.onselect(name) }, name);
-    this.host.replaceChildren(...aroundNames(sentence, names).map((part, at) => (at % 2 ? link(part) : part)), ...(why && why !== sentence ? [element('small', {}, why)] : []));
+    const omitted = rows.length > MAX_ROWS ? `: ${MAX_ROWS} of ${rows.length} changes` : '';
+    return element('table', { class: 'cards-on-phones' }, element('caption', {}, headline + omitted),
+      element('thead', {}, element('tr', {}, ...['Where', 'What', 'A → B', 'Cause'].map((title) => element('th', { scope: 'col' }, title)))),
+      element('tbody', {}, ...rows.slice(0, MAX_ROWS).map(({ what, measure, before, after, cause, detail }) => element('tr', {},
+        element('th', { scope: 'row' }, what), element('td', {}, measure), element('td', {}, `${before} → ${after}`),
+        element('td', {}, ...(cause ? [link(cause), ' '] : []), ...(detail ? [element('span', { class: 'dim' }, detail)] : []))))));
   }
 
   /** Clear the summary, because it does not apply to the next comparison. */

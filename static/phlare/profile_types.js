@@ -1,5 +1,5 @@
 // Names of profile types, and the list to choose from.
-import { element } from './page.js';
+import { $, element } from './page.js';
 
 /** Plain names by `name:sample type`. */
 const TITLES = new Map(Object.entries({
@@ -10,12 +10,16 @@ const TITLES = new Map(Object.entries({
   'mutex:delay': 'Lock wait time', 'mutex:contentions': 'Lock contentions', 'lock_hold:hold': 'Lock hold time', 'lock_hold:releases': 'Lock releases',
   'block:delay': 'Blocked time', 'block:contentions': 'Blocking events', 'goroutine:goroutine': 'Goroutines', 'goroutines:goroutine': 'Goroutines', 'exceptions:exceptions': 'Exceptions',
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
-  'call_failures:failures': 'Failed calls',
+  'call_failures:failures': 'Failed calls', 'call_durations:calls': 'Duration histogram (calls)', 'call_durations:duration': 'Duration histogram (time)', 'call_samples:calls': 'Recorded calls (count)',
   'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
+  'outgoing:requests': 'Outgoing calls (count)', 'outgoing:duration': 'Outgoing calls (duration)', 'outgoing:errors': 'Failed outgoing calls',
+  'process_deaths:deaths': 'Process deaths',
 }));
+/** Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums mean nothing. */
+const INTERNAL = /^(calls|call_(?!failures)\w+|running_calls|runs|memory_limit|process_deaths(?!:deaths:)):/;
 
 /** The plain name of a profile type, or its name, sample type and unit if it is not a well-known one. */
 export function typeTitle(id) {
@@ -29,9 +33,17 @@ export function namedTypes(types) {
   return titles.map((title, at) => ({ id: types[at], text: titles.indexOf(title) === titles.lastIndexOf(title) ? title : `${title} · ${types[at]}` }));
 }
 
-/** Fill a select with profile types. The selected type is included even if no profile currently has it. */
+/** The types to offer. The selected type is included even if it is internal or no profile currently has it. */
+export function offeredTypes(types, chosen, withInternal) {
+  const offered = types.filter((id) => withInternal || id === chosen || !INTERNAL.test(id));
+  return !chosen || offered.includes(chosen) ? offered : [chosen, ...offered];
+}
+
+/** Fill a select with profile types. The checkbox of internal_types.html adds the internal ones. */
 export function listTypes(select, types, chosen) {
-  const all = !chosen || types.includes(chosen) ? types : [chosen, ...types];
-  select.replaceChildren(...namedTypes(all).map(({ id, text }) => element('option', { value: id, title: id }, text)));
+  const checkbox = $('internal-types');
+  checkbox.parentElement.hidden = !types.some((id) => INTERNAL.test(id));
+  checkbox.onchange = () => listTypes(select, types, chosen);
+  select.replaceChildren(...namedTypes(offeredTypes(types, chosen, checkbox.checked)).map(({ id, text }) => element('option', { value: id, title: id }, text)));
   select.value = select.title = chosen;
 }

@@ -3,6 +3,7 @@ import { watchHealth } from './health.js';
 import { whoAmI } from './identity.js';
 import { linkMenu } from './menu_links.js';
 import { $, sendJson, tenant } from './page.js';
+import { closableMenu } from './settings_menu.js';
 import { timeZoneButton } from './time_zone.js';
 
 function themeButton() {
@@ -49,22 +50,10 @@ async function choose(name) {
   location.assign(`${location.pathname}${query.size ? `?${query}` : ''}`);
 }
 
-/** Close the menu with Escape or when the user interacts with something else. */
-function closableMenu() {
-  const menu = $('menu');
-  const leave = ({ target }) => { if (!menu.contains(target)) menu.open = false; };
-  for (const event of ['click', 'focusin']) document.addEventListener(event, leave);
-  menu.addEventListener('keydown', ({ key }) => {
-    if (key !== 'Escape' || !menu.open) return;
-    menu.open = false;
-    menu.firstElementChild.focus();
-  });
-}
-
 for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
 themeButton();
 timeZoneButton();
 watchHealth();
-closableMenu();
+closableMenu($('menu'));
 linkMenu();
 tenantSwitch().catch(() => {}); // the page itself reports an unreachable server

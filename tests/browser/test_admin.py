@@ -226,3 +226,17 @@ def test_the_theme_chosen_on_the_pages_applies_in_the_admin(page: Page) -> None:
     page.locator("#theme").click()
     page.goto("/admin/")
     expect(page.locator("html")).to_have_class(re.compile("light"))
+
+
+@pytest.mark.usefixtures("pages")
+def test_the_admin_has_the_navigation_and_the_font_of_the_pages(page: Page) -> None:
+    def header() -> tuple[list[str], str]:
+        menu = page.get_by_role("navigation", name="Pages")
+        return menu.locator("a").all_text_contents(), menu.evaluate("menu => getComputedStyle(menu).font")
+
+    signed_in(page)
+    in_admin = header()
+    page.locator("#menu summary").click()
+    page.get_by_role("link", name="Status", exact=True).click()
+    expect(page).to_have_url(re.compile("/status"))
+    assert header() == in_admin

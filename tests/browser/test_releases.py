@@ -40,7 +40,8 @@ def test_one_click_from_explore_shows_the_regression_of_a_release(open_page: Ope
     picture(page, f"explore-releases-{size[0]}")
     assert violations(page) == []
     link.click()
-    expect(page.locator("#cause")).to_contain_text("load_tax_rate is new")
+    expect(page.locator("#cause").get_by_role("row", name="load_tax_rate")).to_contain_text("→")
+    expect(page.locator("#cause details")).to_contain_text("load_tax_rate is new")
     expect(page.locator("#cause")).to_be_in_viewport()
     assert fits_its_width(page)
     picture(page, f"diff-cause-{size[0]}")
@@ -50,11 +51,18 @@ def test_one_click_from_explore_shows_the_regression_of_a_release(open_page: Ope
 def test_insignificant_changes_are_grey_in_the_table(page: Page) -> None:
     answer_with(page, "**/api/v1/compare?**", 200, json.dumps(FOUND))
     page.goto(f"/diff?{urlencode(RELEASES)}")
-    expect(page.locator("#cause")).to_have_text(FOUND["sentence"])
+    expect(page.locator("#cause")).to_contain_text("0.0 % → 40.0 %")
     expect(page.locator(".changes tr", has_text="load_tax_rate")).not_to_have_class("chance")
     grey = page.locator(".changes tr.chance", has_text="price_items").first
     expect(grey).to_have_attribute("title", re.compile("not statistically significant"))
     assert violations(page) == []
+
+
+def test_a_link_without_a_profile_type_compares_the_services_main_type(page: Page) -> None:
+    page.goto(f"/diff?{urlencode({'query': CHECKOUT})}")
+    loaded(page)
+    expect(page.get_by_label("Profile type")).to_have_value(re.compile("^process_cpu:cpu:"))
+    expect(page.locator("#notices .notice.bad")).to_have_count(0)
 
 
 def test_the_comparison_is_complete_without_the_summary(open_page: OpenPage) -> None:

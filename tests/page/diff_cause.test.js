@@ -1,7 +1,7 @@
 // How the diff page interprets the server's findings about single functions.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { aroundNames, judgement } from '../phlare/diff_cause.js';
+import { changeRows, judgement } from '../phlare/diff_cause.js';
 import { runtimeAmong } from '../phlare/flame_transforms.js';
 
 const finding = (name, more) => ({ function: name, is_certain: true, is_cause: false, ...more });
@@ -22,10 +22,15 @@ test('runtime functions are recognized by name, and JVM functions only in Java p
   assert.ok(runtimeAmong(['java/lang/Thread.run'])('CompileBroker::compile_method'));
 });
 
-test('a message is split at the function names in it, even one-letter names', () => {
-  assert.deepEqual(aroundNames('e is new: 4 % of CPU, called from f; 2 more functions changed.', ['e', 'f']), ['', 'e', ' is new: 4 % of CPU, called from ', 'f', '; 2 more functions changed.']);
-  assert.deepEqual(aroundNames('a took the place of t and costs as much.', ['a', 't']), ['', 'a', ' took the place of ', 't', ' and costs as much.']);
-  assert.deepEqual(aroundNames('/a takes 2 ms, was 1. t grew from 1 % to 9 % of CPU in c.', ['t', 'c']), ['/a takes 2 ms, was 1. ', 't', ' grew from 1 % to 9 % of CPU in ', 'c', '.']);
-  assert.deepEqual(aroundNames('The load changed: T went up.', ['T']), ['The load changed: ', 'T', ' went up.']);
-  assert.deepEqual(aroundNames('There is too little to compare.', []), ['There is too little to compare.']);
+test('each changed measure of a route is a row, and a cause is named once', () => {
+  const handlers = [{
+    label: 'route', name: '/cart', method: 'GET', duration_change: 'grew', query_change: 'grew', cpu_change: null, cause: { function: 'load', file: 'shop/cart.py', line: 7, detail: 'SELECT ?' },
+    left: { duration_ns: 5e6, queries: 2 }, right: { duration_ns: 18.001e9, queries: 40 },
+  }];
+  const shares = { is_cause: true, left_share: 0.1, right_share: 0.4, callers: ['main'] };
+  const findings = [finding('load', shares), finding('render', shares), finding('parse', { ...shares, within: { caller: 'read', left_share: 0.2, right_share: 0.5 } }), finding('main', {})];
+  assert.deepEqual(changeRows({ handlers, findings }).map((row) => Object.values(row).join('|')), [
+    'GET /cart|queries per call|2|40|load|cart.py:7, SELECT ?', 'GET /cart|mean duration|5 ms|18 s||',
+    'All code|share|10.0 %|40.0 %|render|called from main', 'read|share|20.0 %|50.0 %|parse|',
+  ]);
 });

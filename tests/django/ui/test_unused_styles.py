@@ -11,7 +11,17 @@ ROOT = Path(__file__).resolve().parents[3]
 SHEETS = sorted((ROOT / "static" / "phlare").glob("*.css"))
 SCRIPTS = sorted((ROOT / "static" / "phlare").glob("*.js"))
 #: Elements of django-unfold's pages.
-OF_THE_ADMIN = {"#content", "#nav-sidebar-apps", "#result_list", ".dark", ".readonly", ".text-primary-600", ".truncate"}
+OF_THE_ADMIN = {
+    "#content",
+    "#nav-sidebar",
+    "#nav-sidebar-inner",
+    "#nav-sidebar-apps",
+    "#result_list",
+    ".dark",
+    ".readonly",
+    ".text-primary-600",
+    ".truncate",
+}
 
 
 def plain(path: Path) -> str:

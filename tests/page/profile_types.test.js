@@ -1,0 +1,14 @@
+// Which profile types the pages offer.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { offeredTypes } from '../phlare/profile_types.js';
+
+const PLAIN = ['wall:wall:nanoseconds::', 'sql:queries:count::', 'call_failures:failures:count::', 'process_deaths:deaths:count::'];
+const INTERNAL = ['call_durations:calls:count::', 'call_samples:wall:nanoseconds::', 'running_calls:samples:count::'];
+
+test('internal types are offered on request, or if one is selected', () => {
+  const all = [...PLAIN, ...INTERNAL];
+  assert.deepEqual(offeredTypes(all, PLAIN[0], false), PLAIN);
+  assert.deepEqual(offeredTypes(all, INTERNAL[1], false), [...PLAIN, INTERNAL[1]]);
+  assert.deepEqual(offeredTypes(all, PLAIN[0], true), all);
+});
