@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlencode
+
+from msgspec.structs import replace
 
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
@@ -60,7 +63,7 @@ def of_alerts(
             path=explore_path(min(alerts, key=lambda alert: alert.active_ms), tenant) if service else page,
             since_ms=min(alert.fired_ms for alert in alerts),
             size=_LEVEL_FACTOR**first.level * len(alerts) if unsilenced else 0.5,
-            chart=charts.get(alert_subject(first.alert)) if len(alerts) == 1 else None,
+            chart=_up_to_date(charts.get(alert_subject(first.alert)), first.alert) if len(alerts) == 1 else None,
             more=tuple(_links(first, page, may_silence)),
             severity=first.severity,
             level=first.level.name.lower() if unsilenced else "silenced",
@@ -78,6 +81,13 @@ def charted_quantity(rule: Rule) -> tuple[str, str]:
     texts = " ".join(text for _, text in rule.annotations)
     unit = next((unit for unit, pattern in _FORMATS.items() if pattern.search(texts)), "")
     return _MEASURES.get(dict(rule.labels).get(MEASURE_LABEL, ""), ("value of its rule", unit))
+
+
+def _up_to_date(chart: Sparkline | None, alert: Alert) -> Sparkline | None:
+    """Append the alert's current value, because the stored chart may end minutes before the alert began."""
+    if chart is None or not math.isfinite(alert.value):
+        return chart
+    return replace(chart, values=(*chart.values, alert.value))
 
 
 def _text(name: str, alerts: Sequence[Alert]) -> str:

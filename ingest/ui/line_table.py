@@ -40,6 +40,8 @@ _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
 #: The open row shows where it grew if that is this fraction of its value.
 _SHOWN_GROWTH: Final = 0.1
+#: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
+_MIN_PART_SHARE: Final = 0.001
 #: A line that runs this many queries per call is marked as a possible N+1.
 _MANY_QUERIES: Final = 10
 
@@ -160,7 +162,8 @@ class LineTable:
             key = CostKind.WAIT, _WAIT_NAMES[reason] if is_named else _KIND_NAMES[CostKind.WAIT]
             parts[key] = parts.get(key, 0.0) + value
         ranked = sorted(parts.items(), key=lambda item: -item[1])
-        return [(kind, name, self.shown(value)) for (kind, name), value in ranked if value > 0]
+        least = _MIN_PART_SHARE * sum(value for value in parts.values() if value > 0)
+        return [(kind, name, self.shown(value)) for (kind, name), value in ranked if value > least]
 
     def _change(self, now: float, before: float) -> str:
         return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))

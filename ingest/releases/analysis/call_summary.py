@@ -14,6 +14,7 @@ from ingest.releases.analysis.comparison import FunctionCost
 from ingest.releases.analysis.growth import Growth, library_name
 from ingest.releases.analysis.upgrades import upgrade_lead
 from ingest.text.chat_text import Escape
+from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS, NS_PER_SECOND
 
 #: Maximum number of handlers that one sentence names.
@@ -166,7 +167,9 @@ def _listed(handlers: Sequence[Handler], escape: Escape) -> str:
 
 
 def _times(now_ns: float, was_ns: float) -> tuple[str, str]:
-    """Format two times in the same unit, which only the first one shows."""
+    """Format two times in the same unit, which only the first one shows, unless just one of them reaches a second."""
+    if min(now_ns, was_ns) < NS_PER_SECOND <= max(now_ns, was_ns):
+        return quantity(round(now_ns), "nanoseconds"), quantity(round(was_ns), "nanoseconds")
     scale, unit = (NS_PER_SECOND, "s") if min(now_ns, was_ns) >= NS_PER_SECOND else (NS_PER_MS, "ms")
     now, was = now_ns / scale, was_ns / scale
     if 10 <= min(now, was) < 100 and 0.5 <= abs(now - was) < 5:  # whole numbers would distort the difference

@@ -156,7 +156,7 @@ def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
 
     [line] = done.stderr.splitlines()
     assert line.startswith(f"phlare: cannot upload profiles to {server.url}: HTTP 401: The token is  [2Jrevoked.")
-    assert ("hunter" not in line, "explore" not in line, done.returncode) == (True, True, 0)
+    assert ("hunter" not in line, "/service?" not in line, done.returncode) == (True, True, 0)
 
 
 @pytest.mark.parametrize("prefix", [[], ["sh", "-c", 'exec "$@"', "sh"]])

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from ingest.findings.alerts import charted_quantity, of_alerts
-from ingest.findings.findings import Dismissal, Finding, worst_first
+from ingest.findings.alerts import alert_subject, charted_quantity, of_alerts
+from ingest.findings.findings import Dismissal, Finding, Sparkline, worst_first
 from ingest.rules.alert_groups import ActiveAlert, AlertGroup, group_alerts
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RuleState
@@ -73,6 +73,13 @@ def test_a_single_alert_shows_its_labels_and_leads_to_the_profiles_of_its_servic
     assert (found.text, found.since_ms, found.details) == ("Slow fires: tax takes 40 %", 2000, ("service_name=shop",))
     assert found.path.startswith("/explore?query=%7Bservice_name%3D%22shop")
     assert [link.text for link in found.more] == ["Details"]
+
+
+def test_a_chart_that_was_drawn_before_the_rise_ends_at_the_alerts_value() -> None:
+    failing = msgspec.structs.replace(alert("Failing"), value=0.054)
+    charts = {alert_subject(failing): Sparkline("failed calls", (0.0, None), "share")}
+    (finding,) = of_alerts(grouped([failing]), "", charts, False)
+    assert finding.chart == Sparkline("failed calls", (0.0, None, 0.054), "share")
 
 
 def test_a_dismissed_rule_reappears_when_it_spreads_or_escalates() -> None:
