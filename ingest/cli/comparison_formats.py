@@ -11,20 +11,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 from xml.etree import ElementTree
 
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.cli.output import printable, table
 from ingest.text.route_patterns import handler_title
 from ingest.text.units import quantity
 
 _MAX_ROWS: Final = 20
-#: Further columns, which appear if the measure changed for any route: its change field, and how to show one side.
-_IF_CHANGED: Final[Mapping[str, tuple[str, Callable[[Mapping[str, Any]], str]]]] = {
-    "duration": ("duration_change", lambda side: _time(side["duration_ns"])),
-    "SQL time": ("sql_time_change", lambda side: _time(side["sql_ns"])),
-    "failed": (
-        "failure_change",
-        lambda side: "-" if side["failure_rate"] is None else f"{100 * side['failure_rate']:.1f} %",
-    ),
-}
+#: The measures that always have columns. Others get theirs if they changed for any route.
+_USUAL_COLUMNS: Final = {Measure.CPU: "CPU", Measure.QUERIES: "queries"}
 _ALL: Final = "(all)"
 _LOAD: Final = "Cannot tell a change of load from a regression."
 
@@ -131,19 +125,20 @@ def _numbers(one: Mapping[str, Any]) -> list[str]:
 
 def _costs(handlers: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
     """Return the column titles, and each handler's figures per call."""
-    columns: dict[str, Callable[[Mapping[str, Any]], str]] = {
-        "CPU": lambda side: _time(side["cpu_ns"]),
-        "queries": lambda side: f"{side['queries']:.1f}",
+    changed = {
+        measure for measure, info in MEASURE_TABLE.items() if any(row.get(info.change_json_name) for row in handlers)
     }
-    columns |= {name: shown for name, (field, shown) in _IF_CHANGED.items() if any(row.get(field) for row in handlers)}
+    titles = _USUAL_COLUMNS | {
+        measure: measure.replace("_", " ") for measure in Measure if measure in changed - set(_USUAL_COLUMNS)
+    }
     rows = [
         [
-            *(shown(handler[side]) for shown in columns.values() for side in ("left", "right")),
+            *(_mean(handler[side], measure) for measure in titles for side in ("left", "right")),
             _points(handler["points"]),
         ]
         for handler in handlers
     ]
-    return [*(f"{side} {name}" for name in columns for side in ("base", "head")), "points"], rows
+    return [*(f"{side} {title}" for title in titles.values() for side in ("base", "head")), "points"], rows
 
 
 def _points(points: float) -> str:
@@ -151,8 +146,13 @@ def _points(points: float) -> str:
     return "over +100" if points > 100 else f"{points:+.1f}"
 
 
-def _time(time_ns: float | None) -> str:
-    return "-" if time_ns is None else quantity(round(time_ns), "nanoseconds")
+def _mean(side: Mapping[str, Any], measure: Measure) -> str:
+    info = MEASURE_TABLE[measure]
+    if (mean := side[info.json_name]) is None:
+        return "-"
+    if info.kind is MeasureKind.OUTCOME:
+        return f"{100 * mean:.1f} %"
+    return f"{mean:.1f}" if info.kind is MeasureKind.COUNT else quantity(round(mean), "nanoseconds")
 
 
 def _code_points(one: Mapping[str, Any]) -> float:

@@ -264,7 +264,7 @@ def test_a_terminal_shows_the_top_functions_and_the_link_to_the_run(
     _, _, self_seconds, _, _, _, function, _ = lines[header + 1].replace("%", " %").split()
     assert (function, float(self_seconds)) == ("burn", pytest.approx(0.6, abs=0.15))
     link = parse_qs(urlsplit(lines[-1].split()[-1]).query)
-    assert link["query"] == [f'{{service_name="{service}",host="{socket.gethostname()}",process=~"0|1"}}']
+    assert (urlsplit(lines[-1].split()[-1]).path, link["service"]) == ("/service", [service])
     start_ms, end_ms = int(link["from"][0]), int(link["until"][0])
     assert [one for one in receiver.samples if not start_ms <= one.time_ns // 10**6 < end_ms] == []
 

@@ -61,7 +61,7 @@ REGRESSIONS = {
     ),
     "slow tail": (
         [CART, ORDER, plus(STOCK, replace(PARTNER, wait_ms=900, chance=0.1))],
-        r"GET /stock lasts .* p95 \d{3,4} ms, was 1\d\d\)\. It waits in ask .*",
+        r"GET /stock lasts .* p95 (\d{3} ms, was 1\d\d|1[.\d]* s, was 1\d\d ms)\)\. It waits in ask .*",
     ),
     "slow query": (
         [plus(CART, replace(LOAD, cpu_ms=0, wait_ms=200)), ORDER, STOCK],
