@@ -10,6 +10,9 @@ import os
 import warnings
 from typing import Any
 
+from phlareweb.host import server_process  # noqa: F401
+
+# isort: split
 from celery import Celery
 from celery.exceptions import SecurityWarning
 from celery.signals import setup_logging

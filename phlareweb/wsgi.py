@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import os
 
+from phlareweb.host import server_process  # noqa: F401
+
+# isort: split
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.urls import is_valid_path

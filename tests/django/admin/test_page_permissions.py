@@ -85,7 +85,7 @@ def test_every_file_that_a_page_references_exists(site: Admin) -> None:
                 assert finders.find(address.removeprefix("/static/")), address
 
 
-def test_the_sidebar_lists_permitted_pages_and_links_back_to_the_site(site: Admin) -> None:
+def test_the_sidebar_lists_permitted_pages_and_the_header_links_back_to_the_site(site: Admin) -> None:
     everything, little = site.text("/admin/"), site.text("/admin/", site.staff)
     assert 'href="/admin/ingest/tenant/"' in everything
     assert 'href="/admin/ingest/tenant/"' not in little

@@ -7,15 +7,19 @@ from __future__ import annotations
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import zipfile
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from tests.integration.ring.conftest import server_binary
 from tests.support.archive.stored import profile, upload
-from tests.support.cluster.installation import Installation, build_backend, copy_of_the_checkout, wheel
+from tests.support.cluster.cluster import ROOT, free_port, wait_for
+from tests.support.cluster.installation import START_SECONDS, Installation, build_backend, copy_of_the_checkout, wheel
 from tests.support.cluster.launcher import clean_environment
 from tests.support.cluster.prepared import prepare
 
@@ -85,6 +89,42 @@ def test_a_wheel_installs_what_it_needs_and_serves_every_page(installation: Inst
         installation.wait_for_function("catalog", "main.withRoute")
         assert "count_for_a_while" in installation.run("phlare", "top", '{service_name="agent"}')
     assert (installation.folder / "share" / "phlareweb" / "phlareweb.sqlite3").is_file()
+
+
+def test_the_manuals_commands_start_every_role_by_hand(installation: Installation, tmp_path: Path) -> None:
+    manual = (ROOT / "docs" / "how-to" / "deployment.md").read_text(encoding="utf-8").partition("## By hand")[2]
+    script = re.findall(r"```sh\n(.*?)```", manual, re.DOTALL)[0].replace("\\\n", "")
+    # Celery is linked into the environment without its script.
+    for written, used in {"0.0.0.0": "127.0.0.1", "4040": str(installation.port), "celery": "python -m celery"}.items():
+        script = script.replace(written, used)
+    preparation, *roles = script.splitlines()
+    prepare(tmp_path, clean_environment())
+    redis_port = free_port()
+    environment = installation.environment | {
+        "PHLARE_DATA_DIR": str(tmp_path),
+        "PHLARE_REDIS_URL": f"redis://127.0.0.1:{redis_port}/0",
+        "PHLARE_REPLICATION_FACTOR": "1",
+        "PHLARE_GRPC_PORT": "0",
+    }
+    with ExitStack() as stack:
+
+        def start(command: str) -> subprocess.Popen[bytes]:
+            process = subprocess.Popen(command, shell=True, cwd=tmp_path, env=environment, start_new_session=True)
+            stack.enter_context(process)
+            stack.callback(lambda: process.poll() is None and os.killpg(process.pid, signal.SIGKILL))
+            return process
+
+        start(f"{server_binary()} --bind 127.0.0.1 --port {redis_port} --save ''")
+        assert start(preparation).wait(START_SECONDS) == 0
+        processes = [start(role) for role in roles]
+
+        def have_exited() -> list[object]:
+            return [process.args for process in processes if process.poll() is not None]
+
+        wait_for(lambda: have_exited() or installation.is_ready(), START_SECONDS, "the server accepts pushes")
+        assert not have_exited()
+        push_and_query(installation)
+        assert not have_exited()
 
 
 def test_an_sdist_and_a_git_url_install_the_same_files(

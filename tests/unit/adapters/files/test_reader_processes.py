@@ -108,3 +108,13 @@ def test_caller_that_waits_too_long_is_asked_to_retry(readers: Callable[..., Rea
     assert isinstance(result, Rejection)
     assert result.reason is Reason.DEADLINE
     assert time.monotonic() - started < 5
+
+
+def test_a_reader_reserves_no_memory_per_core(
+    readers: Callable[..., ReaderProcesses], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("OPENBLAS_NUM_THREADS", "32")
+    earlier = below()
+    assert isinstance(readers(idle_seconds=5.0).call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), ImportedFile)
+    (reader,) = below() - earlier
+    assert reader.environ()["OPENBLAS_NUM_THREADS"] == "1"
