@@ -33,6 +33,7 @@ from ingest.api.rest.costs import CostsView
 from ingest.api.rest.function import FunctionsView, FunctionView
 from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
+from ingest.api.rest.incidents import DeathsView, RunningView, RunsView
 from ingest.api.rest.occurrences import OccurrencesView
 from ingest.api.rest.overview import OverviewView
 from ingest.api.rest.push import PushView
@@ -147,6 +148,9 @@ urlpatterns = [
     path("api/v1/overview", OverviewView.as_view(), name="services-overview"),
     path("api/v1/function", FunctionView.as_view(), name="function"),
     path("api/v1/functions", FunctionsView.as_view(), name="functions"),
+    path("api/v1/running", RunningView.as_view()),
+    path("api/v1/deaths", DeathsView.as_view()),
+    path("api/v1/runs", RunsView.as_view()),
     path("api/v1/calls", CallsView.as_view(), name="calls"),
     path("api/v1/calls/denominator", DenominatorView.as_view(), name="call-denominator"),
     path("api/v1/releases", ReleasesView.as_view(), name="releases"),

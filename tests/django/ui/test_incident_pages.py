@@ -1,0 +1,142 @@
+"""The pages, the REST API, ``phlare`` and MCP give the same account of running calls, deaths, memory and runs."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from html import unescape
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ingest.api.mcp.arguments import Caller
+from ingest.api.mcp.toolbox import Tools
+from ingest.profiles.incidents import HEAP_PEAK, LAST_STACKS
+from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.text.incident_lines import death_lines, run_lines, running_lines
+from ingest.wiring import processes
+from tests.django.test_call_storage import START_MS, push
+from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
+from tests.support.model.deployment import INGESTERS
+from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.workload import DAY_MS
+from tests.support.site.fakes import FixedInbox
+from tests.support.site.page_text import figures, line_rows, text_of
+
+pytestmark = pytest.mark.django_db
+
+END_MS = START_MS + DAY_MS
+MARKUP = "<i>"
+REPORT = (("method", "GET"), ("route", f"/{MARKUP}report"))
+
+
+def process(number: int, service: str = "shop") -> SimulatedProcess:
+    return SimulatedProcess(
+        (("host", "web-1"), ("process", str(number)), ("service_name", service)), END_MS - number, 30
+    )
+
+
+class Site:
+    """Requests for the last hour."""
+
+    def __init__(self, deployment: InProcessDeployment) -> None:
+        self._deployment = deployment
+
+    def page(self, path: str, **parameters: object) -> str:
+        html = self._deployment.get(path, {"from": END_MS - 3_600_000, "until": END_MS, **parameters}).decode()
+        assert MARKUP not in html
+        return html
+
+    def api(self, resource: str) -> Any:
+        return json.loads(self._deployment.get(f"/api/v1/{resource}", {"from": END_MS - 3_600_000, "until": END_MS}))
+
+    def tool(self, name: str) -> list[str]:
+        result = Tools(Caller((DEFAULT_TENANT,), False, "", END_MS * 10**6), "").call(name, {})
+        return result["content"][0]["text"].splitlines()
+
+
+@contextmanager
+def site_with(folder: Path, *senders: SimulatedProcess) -> Iterator[Site]:
+    with in_process(folder, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, [profile for sender in senders for profile in sender.pushes()])
+        deployment.flush(INGESTERS[0], evict=True)
+        yield Site(deployment)
+
+
+def section(page: str, name: str) -> str:
+    return text_of(page.partition(f' id="{name}"')[2].partition(">")[2].partition("</section>")[0])
+
+
+def test_running_calls_are_shown_with_their_lines_even_if_none_has_finished(tmp_path: Path) -> None:
+    report = Call(-20, labels=REPORT, stack=at_line(40, f"{MARKUP}render"))
+    first = process(0).serve(-600, 0, [*steady(-600, -300), Call(-200), Call(-100), report])
+    second = process(1).serve(-600, 0, [Call(-150, stack=at_line(15)), Call(-5), Call(-500, 450)])
+    with site_with(tmp_path, first, second) as site:
+        service, document = site.page("/service", service="shop"), site.api("running")
+        assert "5 calls at the last upload" in section(service, "running")
+        endpoint = site.page("/endpoint", service="shop", **dict(REPORT))
+        assert f"views.py:40 in {MARKUP}render 1 call 20 s" in section(endpoint, "running")
+        assert "No finished calls" in endpoint
+        assert site.tool("running_calls") == list(running_lines(document))
+        assert "1 call at the last" in section(site.page("/service", service="shop", until=END_MS - 260_000), "running")
+    pay = document["running"][0]
+    assert (document["calls"], pay["calls"], pay["stuck"], pay["age_seconds"]) == (5, 4, 3, 200)
+    assert [(line["stack"]["line"]["line"], line["calls"]) for line in pay["lines"]] == [(12, 3), (15, 1)]
+
+
+def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path) -> None:
+    calls = [*steady(-900, -700), Call(-630, labels=REPORT, stack=at_line(40, "render")), Call(-610), Call(-604)]
+    dying = process(1).serve(-900, -600, calls, "out of memory")
+    dying.send(LAST_STACKS, -600, (*at_line(9, "heartbeat"), added("out of memory")), 2)
+    for at, size in ((-630, 10), (-600, 400), (-570, 1)):  # the last is of its replacement
+        dying.send(HEAP_PEAK, at, at_line(5, f"{MARKUP}load"), size * MIB)
+    dying.serve(-590, -300, [Call(-310)], "signal SIGSEGV")
+    master = process(0).serve(-900, 0, [])
+    for at in range(-900, 1, 30):
+        master.report_cgroup(at, 256, 512)
+    with site_with(tmp_path, master, dying) as site:
+        overview = site.page("/service", service="shop")
+        assert "out of memory web-1, process 1 GET /<i>report render (views.py:40)" in section(overview, "deaths")
+        assert figures(site.page("/service", service="shop", tab="deaths"))["cause"] == "signal SIGSEGV"
+        older = re.findall(r"death=([\w-]+)", unescape(overview))[1]
+        death = site.page("/service", service="shop", tab="deaths", death=older)
+        assert figures(death) == {
+            "cause": "out of memory",
+            "interrupted": "3",
+            "resident": "100 MiB",
+            "limit": "512 MiB",
+        }
+        for text in ("load views.py:5 400 MiB", "2 calls, on average for 7 s", "heartbeat (views.py:9) 2 threads"):
+            assert text in section(death, "death")
+        failures = section(site.page("/endpoint", service="shop", **dict(REPORT)), "failures")
+        assert "process ended: out of memory views.py:40 in render 1 call" in failures
+        assert "after it had run for 30 s" in failures
+        memory = site.page("/service", service="shop", tab="memory")
+        assert figures(memory) == {"share": "50.0 %", "cgroup": "256 MiB", "limit": "512 MiB"}
+        assert re.match(
+            r"Peak of one process: 400 MiB web-1, process 1 .* <i>load views.py:5 400", section(memory, "peak")
+        )
+        document = site.api("deaths")
+        assert site.tool("process_deaths") == list(death_lines(document))
+    assert [(entry["id"] == older, entry["running_calls"]) for entry in document["deaths"]] == [(False, 1), (True, 3)]
+
+
+def test_the_page_of_a_script_shows_its_last_run_beside_that_of_the_night_before(tmp_path: Path) -> None:
+    script = process(0, "nightly").run(-80_000, 10, 2).run(-600, 40, 6, f"{MARKUP}Error")
+    with site_with(tmp_path, script) as site:
+        page, document = site.page("/service", service="nightly"), site.api("runs")
+        assert site.tool("script_runs") == list(run_lines(document))
+        assert "Most expensive lines" in site.page("/service", service="nightly", tab="overview")
+    outcome = f"{MARKUP}Error, exit status 1"
+    assert figures(page) == {"outcome": outcome, "duration": "40 s", "cpu": "6 s", "queries": "–", "peak": "50 MiB"}
+    assert "10 s before" in section(page, "run")
+    assert line_rows(page) == [
+        "<module> job.py:7 waiting 34 s Previous: 8 s +26 s",
+        "<module> job.py:3 CPU 6 s Previous: 2 s +4 s",
+    ]
+    assert f"/explore?from={END_MS - 560_000}&until={END_MS - 559_999}&" in unescape(page)
+    [run] = document["runs"]
+    assert (run["start_ms"], run["outcome"], run["cpu_ns"], document["failed"]) == (END_MS - 600_000, outcome, 6e9, 1)
