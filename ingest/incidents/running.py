@@ -83,11 +83,15 @@ def _count_stuck(groups: Iterable[RunningGroup], limits: Iterable[StuckLimit]) -
 
 
 def with_lines(
-    reader: IncidentReader, sel: Selection, running: Sequence[RunningCalls], min_age_seconds: int = 0
+    reader: IncidentReader,
+    sel: Selection,
+    running: Sequence[RunningCalls],
+    min_age_seconds: int = 0,
+    snapshots: int = MAX_SNAPSHOTS_READ,
 ) -> list[RunningCalls]:
     """Add the lines of the calls in the processes that have each handler's oldest calls, taking handlers in turn.
 
-    A process whose calls are all younger than ``min_age_seconds`` is skipped.
+    A process whose calls are all younger than ``min_age_seconds`` is skipped. At most ``snapshots`` are read.
     """
     wanted = [
         (turn, index, process, time_ms)
@@ -97,7 +101,7 @@ def with_lines(
         )
     ]
     lines: dict[int, list[RunningLine]] = defaultdict(list)
-    for _, index, process, time_ms in sorted(wanted)[:MAX_SNAPSHOTS_READ]:
+    for _, index, process, time_ms in sorted(wanted)[:snapshots]:
         kind = Matcher(LABEL_CALL_KIND, "=" if running[index].oldest.is_stream else "!=", CallKind.STREAM.value)
         snapshot = upload_at(sel, process, time_ms, (*running[index].handler.exact_matchers, kind))
         for counted in reader.stacks(snapshot, RUNNING_CALLS):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ingest.incidents.deaths import Death, read_death_report, read_deaths, read_last_stack
-from ingest.incidents.running import RunningCalls, read_running, with_lines
+from ingest.incidents.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.incidents.stacks import CodeStack
 from ingest.profiles.calls import Handler
 from ingest.profiles.incidents import DEATHS, RUNNING_CALLS
@@ -19,6 +19,7 @@ from ingest.wiring.metrics import get_duration_history
 _MAX_HANDLERS, _MAX_LINES, _MAX_THREADS = 10, 5, 20
 #: The stacks of younger calls are a random sample, which the line table shows better, and are not worth a query.
 _MIN_LOCATED_SECONDS: Final = 1
+_OLD_SECONDS, _SNAPSHOTS_IF_OLD = 10, 3
 #: How many deaths the overview lists with their lines, and how many their own tab lists.
 _MAX_RECENT_DEATHS, _MAX_DEATHS = 3, 50
 
@@ -29,7 +30,10 @@ def running_panel(scope: ServiceScope, handler: Handler | None = None) -> dict[s
         return {}
     reader, sel = scope.page.incidents, narrowed(scope.whole, *(handler.exact_matchers if handler else ()))
     running = read_running(reader, get_duration_history(), sel)
-    listed = with_lines(reader, sel, running[:_MAX_HANDLERS], _MIN_LOCATED_SECONDS)
+    # Each snapshot takes a query, and a healthy service's page should stay quick.
+    old = [calls for calls in running if calls.oldest.age_seconds >= _OLD_SECONDS and not calls.oldest.is_stream]
+    snapshots = MAX_SNAPSHOTS_READ if any(calls.stuck for calls in old) else _SNAPSHOTS_IF_OLD if old else 1
+    listed = with_lines(reader, sel, running[:_MAX_HANDLERS], _MIN_LOCATED_SECONDS, snapshots)
     return {
         "calls": sum(calls.calls for calls in running),
         "stuck": sum(calls.stuck for calls in running),
