@@ -26,7 +26,7 @@ from ingest.findings.stalls import StallCheck
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
 from ingest.incidents.reader import IncidentReader
 from ingest.profiles.call_types import CALL_DURATION, STALLS
-from ingest.profiles.incidents import CGROUP_LIMIT, RESIDENT
+from ingest.profiles.incidents import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher
@@ -55,6 +55,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
     limits: tuple[Finding, ...] = ()  #: likewise
     incidents: tuple[Finding, ...] = ()  #: stuck calls and deaths, which are checked at every tick
+    may_have_incidents: bool = False  #: a service uses the profiler that reports them; otherwise that check is skipped
     releases: dict[str, ReleaseAssessment] = {}
     rises: dict[str, tuple[Rise, ...]] = {}  #: by service
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
@@ -169,7 +170,10 @@ class AttentionWatch:
                 records[service] = CheckRecord(now_ms, took_ms, problem)
             checks[kind.value] = records
         releases = {key: one for key, one in state.releases.items() if one.service in checks[CheckKind.RELEASES]}
-        return msgspec.structs.replace(state, releases=releases, checks=checks, is_behind=is_behind)
+        is_reported = any(sender.types & {RESIDENT, RUNNING_CALLS, DEATHS} for sender in senders.values())
+        return msgspec.structs.replace(
+            state, releases=releases, checks=checks, is_behind=is_behind, may_have_incidents=is_reported
+        )
 
     def _senders(self, tenant: str, release_label: str, now_ms: int) -> dict[str, _Sender]:
         recent = Selection((tenant,), (), None, now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE, now_ms)

@@ -17,6 +17,7 @@ from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection, whole
+from ingest.time_units import MS_PER_MINUTE
 
 T = TypeVar("T")
 
@@ -46,6 +47,8 @@ class IncidentReader:
     def bounded(self, sel: Selection) -> Selection:
         """Cut a selection to the range that the tenant's limits allow. Steps are counted from its start."""
         start_ms, end_ms = self.querier.bounds(replace(sel, start_ms=max(1, sel.start_ms)))
+        if start_ms > max(1, sel.start_ms):  # the look-back limit moves with the clock, and would shift the steps
+            start_ms = min(start_ms + MS_PER_MINUTE, end_ms)
         return replace(sel, start_ms=start_ms, end_ms=end_ms)
 
     def totals(

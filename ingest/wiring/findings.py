@@ -67,9 +67,9 @@ def judge() -> None:
     except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
         return
-    for tenant, last_push_ms in tenants.items():
+    for tenant in tenants:
         try:
-            _judge_incidents(tenant, last_push_ms)
+            _judge_incidents(tenant)
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("attention_not_judged", tenant=tenant, problem=str(error))
     with in_background(max_pause_seconds=settings.INGEST.tick_seconds / 2) as reads:
@@ -82,11 +82,11 @@ def judge() -> None:
                 log.warning("attention_not_judged", tenant=tenant, problem=str(error))
 
 
-def _judge_incidents(tenant: str, last_push_ms: int) -> None:
+def _judge_incidents(tenant: str) -> None:
     """Update the findings that cannot wait: stuck calls and deaths. The queries are short, and yield to no others."""
-    known, now_ms = attention_records.read_state(tenant).incidents, _now_ms()
-    # Without the inbox, a push is known only once it is in a block.
-    if not known and now_ms - last_push_ms > _FIRST_MS:
+    state = attention_records.read_state(tenant)
+    known, now_ms = state.incidents, _now_ms()
+    if not (known or state.may_have_incidents):
         return
     incidents = judge_incidents(IncidentReader(processes.get_querier()), get_duration_history(), tenant, known, now_ms)
     if incidents != known:  # the state is read again, because another worker may have analysed the tenant meanwhile

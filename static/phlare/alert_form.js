@@ -1,7 +1,7 @@
 // The dialogs that create and edit rules: a form for the usual alerts, and the text of any other group.
 import { HANDLER_LABELS, MEASURES, handlerTitle, pick, ruleOf } from './alert_presets.js';
 import { openForm, postJson } from './form_dialog.js';
-import { $, getJson, request } from './page.js';
+import { $, MAX_LISTED, getJson, request } from './page.js';
 import { formatSelector } from './selector.js';
 import { serverNow } from './server_clock.js';
 
@@ -34,7 +34,7 @@ async function loadChoices(signal) {
   offer($('alert-service'), names.map((name) => [name, name]));
   if (!$('alert-service').value || !measure().isOfCalls) return;
   const query = formatSelector([{ name: 'service_name', op: '=', value: $('alert-service').value }, { name: '__name__', op: '=', value: 'call_durations' }]);
-  const { series } = await getJson('/api/v1/series', { parameters: { ...RECENT, query, labels: HANDLER_LABELS.join() }, signal });
+  const { series } = await getJson('/api/v1/series', { parameters: { ...RECENT, query, labels: HANDLER_LABELS.join(), limit: MAX_LISTED }, signal });
   offer($('alert-handler'), series.map(handlerOption));
 }
 

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import count
 
 import pytest
 
 from ingest.findings.findings import Finding, FindingKind
 from ingest.findings.incidents import judge_incidents
+from ingest.incidents.documents import deaths_document
 from ingest.incidents.history import DurationHistory
 from ingest.incidents.reader import IncidentReader
 from ingest.profiles.incidents import HEAP_PEAK
+from ingest.profiles.limits import Limits
+from ingest.querier.fanout import QueryFanout
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
@@ -155,3 +161,15 @@ def test_a_death_names_its_cause_line_and_memory_and_is_listed_for_twelve_hours(
             "load_all_rows (views.py:5) held 400 MiB. 1 more died in the 12 hours before.",
         ),
     }
+
+
+def test_a_death_keeps_its_stack_if_the_range_is_cut_by_a_moving_limit() -> None:
+    tenant = tenant_of(SimulatedProcess().serve(-300, -100, [Call(-110)], "signal SIGSEGV"))
+    tenant.querier()  # stores the profiles
+    sources = tenant.sources
+    limits, clock = Limits(max_query_lookback_ns=HOUR * 10**9), count(NOW_MS)
+    querier = Querier(QueryFanout(sources, sources, sources, 1.0, max_blocks=100), lambda _: limits, clock.__next__)
+    document = deaths_document(IncidentReader(querier), Selection((TENANT,), (), None, NOW_MS - DAY * 1000, NOW_MS), 1)
+    assert [(death["time_ms"], death["stack"]["line"]["line"]) for death in document["deaths"]] == [
+        (NOW_MS - 100_000, 12)
+    ]
