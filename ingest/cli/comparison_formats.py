@@ -19,6 +19,7 @@ from ingest.text.units import quantity
 _MAX_ROWS: Final = 20
 #: The measures that always have columns. Others get theirs if they changed for any route.
 _USUAL_COLUMNS: Final = {Measure.CPU: "CPU", Measure.QUERIES: "queries"}
+_PER_RUN: Final = ("base runs", "head runs", "base CPU per run", "head CPU per run", "base duration", "head duration")
 _ALL: Final = "(all)"
 _LOAD: Final = "Cannot tell a change of load from a regression."
 
@@ -56,6 +57,9 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
         head, costs = _costs(handlers)
         per_call = [[*cells, _title(handler) or _ALL] for handler, cells in zip(handlers, costs, strict=True)]
         lines += ["", table([*head, "route or task"], per_call, right=range(len(head)))]
+    if scripts := result.get("scripts", [])[:_MAX_ROWS]:
+        per_run = [[*_run_costs(script), script["name"]] for script in scripts]
+        lines += ["", table([*_PER_RUN, "script"], per_run, right=range(len(_PER_RUN)))]
     # Beside verdicts on routes, only the functions that the summary names are of interest.
     listed = [one for one in result["findings"] if not result.get("per_call") or one["function"] in result["named"]]
     rows = [[*_numbers(one), _why(one), one["function"]] for one in listed[:_MAX_ROWS]]
@@ -81,6 +85,9 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
         lines += ["", f"| route or task | {' | '.join(head)} |", f"| --- |{' ---: |' * len(head)}"]
         for handler, cells in zip(handlers, costs, strict=True):
             lines.append(f"| {' | '.join([_code(_title(handler)) if handler['name'] else _ALL, *cells])} |")
+    if scripts := result.get("scripts", [])[:_MAX_ROWS]:
+        lines += ["", f"| script | {' | '.join(_PER_RUN)} |", f"| --- |{' ---: |' * len(_PER_RUN)}"]
+        lines += [f"| {' | '.join([_code(script['name']), *_run_costs(script)])} |" for script in scripts]
     certain = [one for one in result["findings"] if one["is_certain"]][:_MAX_ROWS]
     if certain:
         lines += ["", "| function | base | head | points | |", "| --- | ---: | ---: | ---: | --- |"]
@@ -153,6 +160,12 @@ def _mean(side: Mapping[str, Any], measure: Measure) -> str:
     if info.kind is MeasureKind.OUTCOME:
         return f"{100 * mean:.1f} %"
     return f"{mean:.1f}" if info.kind is MeasureKind.COUNT else quantity(round(mean), "nanoseconds")
+
+
+def _run_costs(script: Mapping[str, Any]) -> list[str]:
+    sides = script["left"], script["right"]
+    seconds = [f"{(side[name] or 0) / 1e9:.2f} s" for name in ("cpu_ns", "duration_ns") for side in sides]
+    return [*(str(side["calls"]) for side in sides), *seconds]
 
 
 def _code_points(one: Mapping[str, Any]) -> float:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ingest.calls.reader import CallReader
-from ingest.cli.comparison_formats import Limit, as_text
+from ingest.cli.comparison_formats import Limit, as_markdown, as_text
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
@@ -65,6 +65,8 @@ def test_two_runs_give_seconds_per_run_but_no_verdict() -> None:
     result = compared(runs("1", (1, 1)), runs("2", (3, 3)))
     assert (result["verdict"], GATE.exceeded(result)) == ("unsure", [])
     assert "Not compared (fewer than 3 runs on a side): job.py." in as_text(result, GATE)
+    assert "2 2 1.00 s 3.00 s 1.50 s 3.50 s job.py" in " ".join(as_text(result, GATE).split())
+    assert "| `job.py` | 2 | 2 | 1.00 s | 3.00 s | 1.50 s | 3.50 s |" in as_markdown(result, GATE)
 
 
 def serving(version: str, finished: int, ending: str, hung: int = 2) -> SimulatedProcess:
