@@ -30,6 +30,7 @@ from ingest.api.rest.binaries import BinariesView
 from ingest.api.rest.calls import CallsView, DenominatorView
 from ingest.api.rest.compare import CompareView
 from ingest.api.rest.costs import CostsView
+from ingest.api.rest.endpoints import EndpointsView, LinesView
 from ingest.api.rest.function import FunctionsView, FunctionView
 from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
@@ -153,6 +154,8 @@ urlpatterns = [
     path("api/v1/runs", RunsView.as_view()),
     path("api/v1/calls", CallsView.as_view(), name="calls"),
     path("api/v1/calls/denominator", DenominatorView.as_view(), name="call-denominator"),
+    path("api/v1/endpoints", EndpointsView.as_view()),
+    path("api/v1/lines", LinesView.as_view()),
     path("api/v1/releases", ReleasesView.as_view(), name="releases"),
     path("api/v1/heatmap", queries.HeatmapView.as_view(), name="heatmap"),
     path("api/v1/top", exports.TopView.as_view(), name="top"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from ingest.cli import inbox, incidents, query, run
+from ingest.cli import inbox, incidents, query, run, services
 from ingest.cli.attach.command import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
@@ -44,6 +44,9 @@ for command in (
     query.top,
     query.diff,
     compare,
+    services.findings,
+    services.endpoints,
+    services.lines,
     incidents.running,
     incidents.deaths,
     incidents.runs,

@@ -32,8 +32,13 @@ def brief_sizes(before: float, after: float) -> str:
 
 
 def brief_cause(cause: Cause | None) -> str:
-    """Return the line that accounts for a change, with what it calls or raises."""
-    return "" if cause is None else ": ".join(filter(None, (brief_site(cause.site), cause.detail)))
+    """Return the upgrade that accounts for a change, or else the line with what it calls or raises."""
+    if cause is None:
+        return ""
+    if (growth := cause.growth) and growth.upgrade:
+        return f"{growth.upgrade.title}: {growth.origin.site.function}"
+    detail = cause.detail or (growth.origin.site.function if growth else "")
+    return ": ".join(filter(None, (brief_site(cause.site), detail)))
 
 
 def brief_site(site: CallSite | None) -> str:

@@ -17,10 +17,28 @@ from ingest.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, libr
 from ingest.releases.analysis.thresholds import MIN_WORK_FRACTION
 from ingest.releases.analysis.upgrades import Upgrade
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, weighted_stacks
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, WaitReason, weighted_stacks
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
+#: The title and the explanation of each row that is not a line.
+NAMED_ROWS: Final = {
+    NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
+    NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
+    OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
+    OTHER_LINES: ("Smaller lines", ""),
+}
+KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
+_WAIT_NAMES: Final = {
+    WaitReason.CORE: "waiting for a core",
+    WaitReason.GIL: "waiting for the GIL",
+    WaitReason.LOCK: "waiting for a lock or pool",
+    WaitReason.SLEEP: "sleeping",
+}
+#: A smaller fraction of some waiting is not listed by its reason.
+_MIN_REASON_FRACTION: Final = 0.05
+#: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
+_MIN_PART_SHARE: Final = 0.001
 _MAX_ROWS: Final = 20
 #: The growth below a row is shown in at most this many libraries.
 _MAX_LIBRARIES: Final = 4
@@ -157,6 +175,24 @@ class LineRow(NamedTuple):
         entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
         landmarks = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
         return growth, [function for function in path.functions if function in landmarks]
+
+
+def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
+    """Return the kind, name and value of each part of a call's time, largest first."""
+    parts = dict.fromkeys(KIND_NAMES.items(), 0.0)
+    reasons = dict.fromkeys(WaitReason, 0.0)
+    for cost in costs:
+        if cost.kind is CostKind.WAIT:
+            reasons[cost.reason] += cost.value
+        elif cost.kind in KIND_NAMES:
+            parts[cost.kind, KIND_NAMES[cost.kind]] += cost.value
+    for reason, value in reasons.items():
+        is_named = reason in _WAIT_NAMES and value >= _MIN_REASON_FRACTION * sum(reasons.values())
+        key = CostKind.WAIT, _WAIT_NAMES[reason] if is_named else KIND_NAMES[CostKind.WAIT]
+        parts[key] = parts.get(key, 0.0) + value
+    ranked = sorted(parts.items(), key=lambda item: -item[1])
+    min_value = _MIN_PART_SHARE * sum(value for value in parts.values() if value > 0)
+    return [(kind, name, value) for (kind, name), value in ranked if value > min_value]
 
 
 def has_own_code(costs: Iterable[StackCost]) -> bool:

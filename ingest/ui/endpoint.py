@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from dataclasses import replace
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
@@ -13,16 +12,16 @@ from django.views.decorators.http import require_safe
 from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
-from ingest.profiles.calls import LABEL_METHOD, Handler, handler_of
+from ingest.profiles.calls import Handler, handler_of
 from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.releases.packages import read_upgrades
 from ingest.service_stats.baselines import OTHERS
-from ingest.service_stats.line_queries import CallBreakdown, read_breakdown, read_exemplars
+from ingest.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
+from ingest.service_stats.line_queries import read_breakdown, read_exemplars
 from ingest.service_stats.line_table import LineCosts, SourceIndex
-from ingest.service_stats.outliers import read_outlier
 from ingest.service_stats.reader import narrowed
 from ingest.service_stats.stack_costs import CostKind, StackCost, stack_costs
 from ingest.service_stats.timelines import CallTimeline, TimeGrid
@@ -40,8 +39,6 @@ _FIGURES: Final = {"calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95",
     for measure in measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT)
 }
 _MAX_FAILURES: Final = 10
-#: The page gets the other measures from their stacks.
-_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION)
 
 
 @require_safe
@@ -58,7 +55,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
     timeline, context["running"] = page.reader.querier.both(
-        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), _MEASURES),
+        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), ENDPOINT_MEASURES),
         lambda: running_panel(scope, handler),
     )
     stats = timeline.summary(scope.release)
@@ -68,13 +65,13 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     if not (stats.calls and stats.total(Measure.DURATION)):
         return context
     (before, earlier), context["outlier"] = page.reader.querier.both(
-        lambda: _baseline(scope, handler, timeline), lambda: _outlier(scope, handler, sel)
+        lambda: baseline_calls(scope, handler, timeline.summary(scope.baseline)), lambda: _outlier(scope, handler, sel)
     )
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
         if charts.grid != TimeGrid.of(scope.service):
-            timeline = CallTimeline(page.reader, all_releases, charts.grid, _MEASURES)
+            timeline = CallTimeline(page.reader, all_releases, charts.grid, ENDPOINT_MEASURES)
         second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
         context["charts"] = [charts.durations(timeline.steps), second]
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
@@ -93,28 +90,9 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     }
 
 
-def _baseline(scope: ServiceScope, handler: Handler, timeline: CallTimeline) -> tuple[Selection | None, CallSummary]:
-    """Return the handler's calls in the baseline. The profiler of version 0.8 recorded them without a method."""
-    if scope.before is None:
-        return None, CallSummary()
-
-    def read(sel: Selection) -> CallSummary:
-        reader = scope.page.reader
-        return sum(reader.log.value(reader.calls.summaries(sel, _MEASURES)).values(), CallSummary())
-
-    sel = narrowed(scope.before, *handler.exact_matchers)
-    stats = timeline.summary(scope.baseline) if scope.has_baseline_in_range else read(sel)
-    if handler.method and not stats.calls:
-        sel = narrowed(scope.before, *Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
-        stats = read(sel)
-    return sel if stats.calls else None, stats
-
-
 def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> dict[str, str] | None:
     """Describe the host, pod or region whose calls last longer than the others, if there is one."""
-    reader, service = scope.page.reader, scope.service
-    ran = replace(sel, start_ms=max(sel.start_ms, service.start_ms), end_ms=min(sel.end_ms, service.end_ms))
-    if (outlier := reader.log.value(read_outlier(reader.querier, ran))) is None:
+    if (outlier := slow_instance(scope, sel)) is None:
         return None
     query = selector_text((*scope.page.selection.matchers, Matcher(outlier.label, "=", outlier.value)))
     return {
@@ -130,10 +108,7 @@ def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> dict[str, Any]:
     reader = scope.page.reader
-    now, old = reader.querier.both(
-        lambda: read_breakdown(reader, sel, stats),
-        lambda: read_breakdown(reader, before, earlier) if before else CallBreakdown(0, []),
-    )
+    now, old = breakdowns(scope, sel, stats, before, earlier)
     titles = scope.subject or "Per call", scope.baseline
     upgrades = read_upgrades(reader.querier, reader.log, before, sel) if before else ()
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, upgrades=upgrades)

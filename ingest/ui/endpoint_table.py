@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ingest.calls.kinds import CallKind
 from ingest.calls.measures import Measure
 from ingest.calls.summary import CallSummary
 from ingest.profiles.calls import Handler
-from ingest.service_stats.services import with_calls
+from ingest.service_stats.endpoints import baseline_handlers, total_durations
 from ingest.service_stats.stack_costs import CostKind
 from ingest.ui.figures import call_figures, shown_share
 from ingest.ui.line_table import stacked_bar
@@ -20,32 +19,26 @@ def endpoint_rows(scope: ServiceScope, with_verdicts: bool = False) -> list[dict
     """Return the routes and tasks of the release, by total duration. Streams and health checks come last."""
     now, kinds = scope.service.handlers(scope.release), scope.service.kinds()
     verdicts = handler_verdicts(scope, now) if with_verdicts else {}
-    durations = {
-        handler: summary.total(Measure.DURATION)
-        for handler, summary in now.items()
-        if kinds.get(handler, CallKind.ORDINARY).has_latency
-    }
-    total_ns, max_ns = sum(durations.values()), max(durations.values(), default=0)
+    durations = total_durations(scope.service, scope.release)
+    timed = [duration_ns for duration_ns in durations.values() if duration_ns is not None]
+    total_ns, max_ns = sum(timed), max(timed, default=0)
     return [
         {
-            **_row(scope, handler, summary),
+            **_row(scope, handler, now[handler]),
             "kind": kinds.get(handler, "").replace("_", " "),
             "slow_address": scope.endpoint(handler, show="slow"),
-            "failed_address": scope.endpoint(handler, show="failed") if summary.total(Measure.FAILURES) else "",
-            "share": shown_share(durations.get(handler), total_ns),
-            "bar": list(stacked_bar({CostKind.OTHER: durations[handler]}, max_ns)) if handler in durations else [],
+            "failed_address": scope.endpoint(handler, show="failed") if now[handler].total(Measure.FAILURES) else "",
+            "share": shown_share(duration_ns, total_ns),
+            "bar": list(stacked_bar({CostKind.OTHER: duration_ns or 0}, max_ns)),
             "verdict": verdicts.get(handler),
         }
-        for handler, summary in sorted(now.items(), key=lambda item: (-durations.get(item[0], -1), item[0]))
+        for handler, duration_ns in durations.items()
     ]
 
 
 def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
     """Return the routes and tasks of the release that run queries, by total SQL time."""
-    earlier = scope.service
-    if scope.before is not None and not scope.has_baseline_in_range:
-        [earlier] = with_calls(scope.page.reader, scope.before, [earlier], by_handler=True)
-    before = earlier.handlers(scope.baseline_release)
+    before = baseline_handlers(scope)
     return [
         {**_row(scope, handler, stats), "before": call_figures(before.get(handler, CallSummary()))}
         for handler, stats in sorted(

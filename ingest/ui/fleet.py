@@ -28,8 +28,7 @@ from ingest.service_stats.activity import aligned
 from ingest.service_stats.reader import PageReader
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
-from ingest.wiring import processes
-from ingest.wiring.metrics import get_call_reader
+from ingest.wiring.calls import get_page_reader
 
 T = TypeVar("T")
 
@@ -48,8 +47,7 @@ class FleetPage:
     @cached_property
     def reader(self) -> PageReader:
         """Runs the page's queries."""
-        release_label = processes.get_limits(self.tenants[0]).release_label
-        return PageReader(processes.get_querier(), get_call_reader(), release_label)
+        return get_page_reader(self.tenants)
 
     @property
     def incidents(self) -> IncidentReader:

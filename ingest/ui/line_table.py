@@ -9,39 +9,28 @@ from textwrap import dedent
 from typing import Any, Final
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.releases.analysis.growth import SiteGrowth, library_name
 from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.service_stats.line_table import OTHER_LINES, LineCosts, LineRow, has_own_code, line_rows
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, WaitReason
+from ingest.service_stats.line_table import (
+    KIND_NAMES,
+    NAMED_ROWS,
+    LineCosts,
+    LineRow,
+    has_own_code,
+    line_rows,
+    time_parts,
+)
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
 from ingest.ui.figures import shown_number, sign_of
 from ingest.ui.service_scope import ServiceScope
 
-#: The title and the explanation of each row that is not a line.
-_NAMED_ROWS: Final = {
-    NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
-    NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
-    OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
-    OTHER_LINES: ("Smaller lines", ""),
-}
-_KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
-_WAIT_NAMES: Final = {
-    WaitReason.CORE: "waiting for a core",
-    WaitReason.GIL: "waiting for the GIL",
-    WaitReason.LOCK: "waiting for a lock or pool",
-    WaitReason.SLEEP: "sleeping",
-}
-#: A smaller fraction of some waiting is not listed by its reason.
-_MIN_REASON_FRACTION: Final = 0.05
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
 #: The open row shows where it grew if that is this fraction of its value.
 _SHOWN_GROWTH: Final = 0.1
-#: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
-_MIN_PART_SHARE: Final = 0.001
 #: A line that runs this many queries per call is marked as a possible N+1.
 _MANY_QUERIES: Final = 10
 
@@ -88,8 +77,8 @@ class LineTable:
 
     def _row(self, row: LineRow, most: float, least: float) -> dict[str, Any]:
         line, site = row.shown, row.shown.site
-        title, note = _NAMED_ROWS.get(site, ("", ""))
-        parts, queries = {kind: row.now.part(kind) for kind in _KIND_NAMES}, row.now.part(CostKind.QUERIES)
+        title, note = NAMED_ROWS.get(site, ("", ""))
+        parts, queries = {kind: row.now.part(kind) for kind in KIND_NAMES}, row.now.part(CostKind.QUERIES)
         leaves, change = row.leaves(), _notable_change(row, least)
         statements = [leaf for leaf in leaves if leaf.shown.site.file == STATEMENT_FILE]
         callees = [leaf for leaf in leaves if leaf.shown.site.file != STATEMENT_FILE and leaf.shown.site.function]
@@ -150,20 +139,7 @@ class LineTable:
         """Return the kind, name and value of each part of a call's time, largest first."""
         if not self.is_per_call:
             return []
-        parts = dict.fromkeys(_KIND_NAMES.items(), 0.0)
-        reasons = dict.fromkeys(WaitReason, 0.0)
-        for cost in costs:
-            if cost.kind is CostKind.WAIT:
-                reasons[cost.reason] += cost.value
-            elif cost.kind in _KIND_NAMES:
-                parts[cost.kind, _KIND_NAMES[cost.kind]] += cost.value
-        for reason, value in reasons.items():
-            is_named = reason in _WAIT_NAMES and value >= _MIN_REASON_FRACTION * sum(reasons.values())
-            key = CostKind.WAIT, _WAIT_NAMES[reason] if is_named else _KIND_NAMES[CostKind.WAIT]
-            parts[key] = parts.get(key, 0.0) + value
-        ranked = sorted(parts.items(), key=lambda item: -item[1])
-        least = _MIN_PART_SHARE * sum(value for value in parts.values() if value > 0)
-        return [(kind, name, self.shown(value)) for (kind, name), value in ranked if value > least]
+        return [(kind, name, self.shown(value)) for kind, name, value in time_parts(costs)]
 
     def _change(self, now: float, before: float) -> str:
         return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))

@@ -1,8 +1,9 @@
-"""Wires up the service that computes costs per call."""
+"""Wires up the readers of calls."""
 
 from __future__ import annotations
 
 from ingest.releases.call_costs import CallCosts
+from ingest.service_stats.reader import PageReader
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_call_reader
 
@@ -10,3 +11,8 @@ from ingest.wiring.metrics import get_call_reader
 def get_call_costs() -> CallCosts:
     """Return the service that computes costs per call."""
     return CallCosts(processes.get_querier(), get_call_reader(), processes.get_releases())
+
+
+def get_page_reader(tenants: tuple[str, ...]) -> PageReader:
+    """Return a reader for the queries of one page or request."""
+    return PageReader(processes.get_querier(), get_call_reader(), processes.get_limits(tenants[0]).release_label)

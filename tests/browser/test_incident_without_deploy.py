@@ -1,8 +1,12 @@
 """A downstream service slows down for one of two hosts. The pages lead to the line, the start and the host."""
 
+import re
+import subprocess
+import sys
 import time
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -103,3 +107,17 @@ def test_dragging_over_a_bump_compares_it_with_the_time_before(open_page, incide
     assert since_ms < int(chosen["from"]) < int(chosen["until"]) <= since_ms + SLOW_MINUTES * MINUTE_MS
     expect(page.get_by_label("Compare with")).to_have_value("@before")
     expect(page.locator("#since")).to_have_text("Against the time before")
+
+
+def test_the_command_line_names_the_same_line_and_host(incident):
+    cluster, since_ms = incident
+
+    def phlare(*arguments):
+        command = [Path(sys.executable).with_name("phlare"), *arguments, f"--url=http://127.0.0.1:{cluster.port}"]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+    assert "The cause is pay (views.py:20): recv. The host web-2 accounts for it." in phlare("findings", "shop")
+    assert "POST /order: calls " in phlare("endpoints", "shop")
+    _, _, host, line, *_ = phlare("lines", "shop", "--base=before", f"--from={since_ms}").splitlines()
+    assert host.startswith("The host web-2 is slower")
+    assert re.match(r"  3\d\d ms \(was \d\d(\.\d)? ms\) pay \(views.py:20\): waiting", line)

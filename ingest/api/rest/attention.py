@@ -65,34 +65,37 @@ class AttentionView(ApiView):
         Findings cover firing alerts, stuck calls, deaths of processes, slower releases, memory leaks and limits,
         event-loop stalls, unusual load, rejected pushes, silent services and server problems.
         """
-        found = get_attention(self.tenant(), caller_of(request._request).name)
-        return self.shown(
-            {
-                "findings": [
-                    *(_finding(one, is_aside=False) for one in found.findings),
-                    *(_finding(one, is_aside=True) for one in found.aside),
-                ],
-                "waiting": [one._asdict() for one in found.waiting],
-                "judged_ms": found.judged_ms or None,
-                "unknown": found.unknown,
-            }
-        )
+        return self.shown(attention_document(self.tenant(), caller_of(request._request).name))
 
 
-def _finding(one: Finding, is_aside: bool) -> dict[str, Any]:
+def attention_document(tenant: str, person: str) -> dict[str, Any]:
+    """Return the findings of a tenant, with the dismissals of a user."""
+    attention = get_attention(tenant, person)
     return {
-        "id": one.id,
-        "kind": one.kind,
-        "text": one.text,
-        "service": one.service,
-        "title": one.title,
-        "change": one.change,
-        "cause": one.cause,
-        "advice": one.advice,
-        "severity": one.severity,
-        "details": one.details,
-        "is_silenced": one.is_silenced,
-        "path": one.path,
-        "since_ms": one.since_ms or None,
+        "findings": [
+            *(_finding(finding, is_aside=False) for finding in attention.findings),
+            *(_finding(finding, is_aside=True) for finding in attention.aside),
+        ],
+        "waiting": [release._asdict() for release in attention.waiting],
+        "judged_ms": attention.judged_ms or None,
+        "unknown": attention.unknown,
+    }
+
+
+def _finding(finding: Finding, is_aside: bool) -> dict[str, Any]:
+    return {
+        "id": finding.id,
+        "kind": finding.kind,
+        "text": finding.text,
+        "service": finding.service,
+        "title": finding.title,
+        "change": finding.change,
+        "cause": finding.cause,
+        "advice": finding.advice,
+        "severity": finding.severity,
+        "details": finding.details,
+        "is_silenced": finding.is_silenced,
+        "path": finding.path,
+        "since_ms": finding.since_ms or None,
         "is_aside": is_aside,
     }

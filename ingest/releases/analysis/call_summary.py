@@ -72,10 +72,11 @@ def describe_uncompared(skipped: Iterable[UncomparedHandler], escape: Escape) ->
 
 
 def _described(one: HandlerChange) -> list[Measure]:
-    """Return the measures that changed, without a duration that only repeats the change in CPU time."""
+    """Return the measures that changed, those that grew first, without a duration that only repeats the CPU time."""
     added_ns = one.right.mean(Measure.DURATION) - one.left.mean(Measure.DURATION)
     repeats = Measure.CPU in one.sizes and 0 < added_ns / (one.right.mean(Measure.CPU) - one.left.mean(Measure.CPU)) < 2
-    return [measure for measure in one.signs if not (repeats and measure is Measure.DURATION)]
+    measures = (measure for measure in one.signs if not (repeats and measure is Measure.DURATION))
+    return sorted(measures, key=lambda measure: -one.signs[measure])
 
 
 def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) -> tuple[str, str, str]:

@@ -1,13 +1,19 @@
 """Without a deploy, the pages compare a range with the time before, with the day before, and a host with the others."""
 
+import json
 import re
 from dataclasses import replace
 from html import unescape
 from statistics import fmean
 from urllib.parse import parse_qsl, urlsplit
 
+import msgspec
 import pytest
 
+from ingest.api.mcp.arguments import Caller
+from ingest.api.mcp.endpoints import EndpointLines, read_endpoint_lines
+from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.text.service_lines import endpoint_lines, line_table_lines
 from ingest.text.units import parse_stored_duration
 from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
@@ -48,6 +54,18 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
             assert HOST not in html
             return html
 
+        times = {"from": START_MS + 1000 * today, "until": START_MS + 1000 * (today + 300) - 1}
+
+        def api(resource, **parameters):
+            return json.loads(deployment.get(f"/api/v1/{resource}", {**times, "service": "shop", **parameters}))
+
+        def terminal_and_mcp(parameters):
+            query, baseline = parameters.get("query", "{}"), parameters["baseline"]
+            yield "\n".join(line_table_lines(api("lines", query=query, baseline=baseline, endpoint="/order")))
+            arguments = {"service": f"shop{query}", "base": baseline[1:], **{name: str(times[name]) for name in times}}
+            caller = Caller((DEFAULT_TENANT,), False, "", deployment.now_ns())
+            yield "\n".join(read_endpoint_lines(caller, msgspec.convert(arguments, EndpointLines)).lines)
+
         assert 'id="outlier"' not in page("/endpoint", DAY_S, **ORDER)
         html = page("/endpoint", **ORDER)
         means = re.search(f"The host {HOST} is slower: its calls last (.+?), and all others (.+?)\\. ", text_of(html))
@@ -61,9 +79,17 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         for parameters, durations, baseline, title in cases:
             html = page("/endpoint", **parameters)
             assert milliseconds(figures(html)["mean"]) == pytest.approx(fmean(durations) / 1e6, 0.01)
-            assert milliseconds(re.search(f"Mean .+? ms (.+?) in {title}", text_of(html))[1]) == pytest.approx(
-                fmean(baseline) / 1e6, 0.01
-            )
+            earlier = re.search(f"Mean .+? ms (.+?) in {title}", text_of(html))[1]
+            assert milliseconds(earlier) == pytest.approx(fmean(baseline) / 1e6, 0.01)
             assert "views.py:20" in open_row(html)
+            shown = figures(html)
+            for text in terminal_and_mcp(parameters):
+                assert f"POST /order: calls {shown['calls']}" in text
+                assert f"mean {shown['mean']} (was {earlier}), p95 {shown['p95']}" in text
+                value, before_value = re.search(r'line-value">(.+?)<.*?line-before">(.+?)<', html, re.DOTALL).groups()
+                assert f"{value} (was {before_value}) pay (views.py:20): waiting" in text
         assert "worse" in page("/service", service="shop", query=link["query"], baseline="@others", verdicts=1)
         assert "This baseline is not available" in page("/endpoint", **ORDER, baseline="@others")
+        [_, endpoint] = endpoint_lines(api("endpoints", baseline="before"))
+        assert endpoint.startswith(f"POST /order: calls {len(others + slow)} (was {len(before)}), mean ")
+        assert api("lines")["outlier"]["value"] == HOST

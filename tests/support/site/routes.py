@@ -196,6 +196,8 @@ ROWS = [
     Row("api/v1/deaths", "GET", Kind.QUERY),
     Row("api/v1/runs", "GET", Kind.QUERY),
     Row("api/v1/releases", "GET", Kind.QUERY),
+    Row("api/v1/endpoints", "GET", Kind.QUERY),
+    Row("api/v1/lines", "GET", Kind.QUERY),
     Row("api/v1/heatmap", "GET", Kind.QUERY),
     Row("api/v1/costs", "GET", Kind.QUERY),
     Row("api/v1/overview", "GET", Kind.QUERY),

@@ -1,0 +1,101 @@
+"""The tools ``what_is_wrong``, ``list_endpoints`` and ``endpoint_lines``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, Final
+
+from msgspec import Meta
+
+from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
+from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.rest.attention import attention_document
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import selector_text
+from ingest.querier.types import Selection
+from ingest.service_stats.activity import aligned
+from ingest.service_stats.documents import endpoints_document, lines_document, read_service
+from ingest.service_stats.scope import ComparedService
+from ingest.text.service_lines import endpoint_lines, finding_lines, line_table_lines
+from ingest.wiring.calls import get_page_reader
+
+_LINE_CHARS: Final = 600
+
+
+class WhatIsWrong(ToolArguments):
+    """The arguments of ``what_is_wrong``."""
+
+    service: Annotated[str, Meta(description="Name of a service. Default: all.")] = ""
+
+
+class ListEndpoints(RangeArguments, kw_only=True):
+    """The arguments of ``list_endpoints``."""
+
+    service: Annotated[str, Meta(description='Name of the service, optionally with labels: `shop{host="web-2"}`.')]
+    base: Annotated[
+        str,
+        Meta(
+            description="A release, `before` (the time before the range), `yesterday`, or `others` (all but the label "
+            "value in `service`). Default: the previous release."
+        ),
+    ] = ""
+
+
+class EndpointLines(ListEndpoints, kw_only=True):
+    """The arguments of ``endpoint_lines``."""
+
+    endpoint: Annotated[str, Meta(description="Such as `GET /orders`. Default: the largest total duration.")] = ""
+
+
+def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
+    """Return the findings."""
+    if len(caller.tenants) > 1:
+        raise ToolError("Findings are listed for one tenant at a time.")
+    return _text(caller.link("overview"), finding_lines(attention_document(caller.tenants[0], ""), args.service))
+
+
+def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:
+    """Return a line for each route and task."""
+    compared = _compared(caller, args)
+    document = endpoints_document(compared)
+    complete(compared.reader.log.result(None))
+    return _text(_link(caller, "service", compared), endpoint_lines(document))
+
+
+def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
+    """Return the table of lines."""
+    compared = _compared(caller, args)
+    document = lines_document(compared, args.endpoint)
+    complete(compared.reader.log.result(None))
+    return _text(_link(caller, "endpoint", compared, **document["labels"]), line_table_lines(document))
+
+
+def _compared(caller: Caller, args: ListEndpoints) -> ComparedService:
+    reader, matchers = get_page_reader(caller.tenants), matchers_of(args.service)
+    named = {matcher.name: matcher for matcher in matchers if matcher.op == "="}
+    if LABEL_SERVICE_NAME not in named:
+        raise ToolError("Name one service from list_services.")
+    # The baseline may be another release, so the release is not a part of the selector.
+    service, release = named[LABEL_SERVICE_NAME], named.get(reader.release_label)
+    others = tuple(matcher for matcher in matchers if matcher not in (service, release))
+    sel = aligned(Selection(caller.tenants, others, None, *range_ms(args.start, args.until, caller.now_ns)))
+    return read_service(reader, sel, service.value, release.value if release else "", args.base)
+
+
+def _link(caller: Caller, page: str, compared: ComparedService, **labels: str) -> str:
+    sel = compared.whole
+    others = tuple(matcher for matcher in sel.matchers if matcher.name != LABEL_SERVICE_NAME)
+    return caller.link(
+        page,
+        service=compared.service.name,
+        **labels,
+        query=selector_text(others) if others else "",
+        release=compared.release,
+        baseline=compared.baseline_name,
+        from_=sel.start_ms,
+        until=sel.end_ms,
+    )
+
+
+def _text(link: str, lines: Iterable[str]) -> TextBuilder:
+    return TextBuilder(link, [shown(line, _LINE_CHARS) for line in lines])

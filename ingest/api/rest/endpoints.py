@@ -1,0 +1,157 @@
+"""The figures of the service and endpoint pages over REST."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from django.http import HttpResponse
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.request import Request
+
+from ingest.api.rest import serializers as shapes
+from ingest.api.rest.measures import mean_fields
+from ingest.api.rest.view import ApiView
+from ingest.querier.types import Selection
+from ingest.service_stats.activity import aligned
+from ingest.service_stats.documents import Document, endpoints_document, lines_document, read_service
+from ingest.service_stats.scope import ComparedService
+from ingest.wiring.calls import get_page_reader
+
+_ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
+
+
+class EndpointsQuery(shapes.SelectorQuery):
+    """A service, a release and a baseline."""
+
+    service = serializers.CharField(trim_whitespace=False)
+    release = serializers.CharField(default="", allow_blank=True, help_text="Default: the current release.")
+    baseline = serializers.CharField(
+        default="",
+        allow_blank=True,
+        help_text="A release, `@before`, `@yesterday` or `@others`. Default: the previous release.",
+    )
+
+
+class LinesQuery(EndpointsQuery):
+    """An endpoint of a service."""
+
+    endpoint = serializers.CharField(
+        default="", allow_blank=True, help_text="Its title or name. Default: the one with the largest total duration."
+    )
+
+
+class EndpointCallsResponse(serializers.Serializer):
+    """Some finished calls and their means. CPU time is in the lines."""
+
+    count = serializers.IntegerField()
+    median_ns = serializers.FloatField(allow_null=True)
+    p95_ns = serializers.FloatField(allow_null=True)
+
+    def get_fields(self) -> dict[str, serializers.Field]:
+        return super().get_fields() | mean_fields(lambda _: True)
+
+
+class ComparedEndpointResponse(serializers.Serializer):
+    """A route or task beside the baseline."""
+
+    title = serializers.CharField()
+    labels = serializers.DictField(child=serializers.CharField())
+    calls = EndpointCallsResponse()
+    baseline_calls = EndpointCallsResponse(allow_null=True)
+
+
+class ListedEndpointResponse(ComparedEndpointResponse):
+    """An entry of the list of endpoints."""
+
+    kind = serializers.CharField(allow_blank=True, help_text="`stream`, `health_check`, `run` or empty.")
+
+
+class ComparedServiceResponse(shapes.QueryResponse):
+    """What is compared."""
+
+    service = serializers.CharField()
+    release = serializers.CharField(allow_blank=True)
+    baseline = serializers.CharField(allow_blank=True, help_text="Its title. Empty if there is none.")
+    from_ms = serializers.IntegerField()
+    until_ms = serializers.IntegerField()
+
+
+class EndpointsResponse(ComparedServiceResponse):
+    """The routes and tasks of a service."""
+
+    endpoints = ListedEndpointResponse(many=True, help_text="By total duration; streams and health checks last.")
+
+
+class NamedTimeResponse(serializers.Serializer):
+    """A part of the time of a line, per call."""
+
+    name = serializers.CharField()
+    mean_ns = serializers.FloatField(allow_null=True)
+
+
+class ComparedTimeResponse(NamedTimeResponse):
+    """A function, SQL statement or destination below a line."""
+
+    baseline_ns = serializers.FloatField(allow_null=True)
+
+
+class EndpointLineResponse(serializers.Serializer):
+    """A line of application code, or a remainder such as `Not sampled`. A time is null without samples."""
+
+    function = serializers.CharField()
+    file = serializers.CharField(allow_blank=True)
+    line = serializers.IntegerField()
+    text = serializers.CharField(allow_blank=True)
+    mean_ns = serializers.FloatField(allow_null=True)
+    baseline_ns = serializers.FloatField(allow_null=True)
+    queries = serializers.FloatField()
+    parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
+    callees = ComparedTimeResponse(many=True)
+
+
+class OutlierResponse(serializers.Serializer):
+    """A host, pod or region whose calls last longer than those of the others at the same time."""
+
+    value = serializers.CharField()
+    label = serializers.CharField()
+    mean_ns = serializers.FloatField()
+    others_ns = serializers.FloatField()
+
+
+class LinesResponse(ComparedServiceResponse, ComparedEndpointResponse):
+    """The mean duration of an endpoint by line."""
+
+    outlier = OutlierResponse(allow_null=True)
+    lines = EndpointLineResponse(many=True)
+
+
+class _ServiceView(ApiView):
+    takes_partial = False  # a ratio of partial sums may be too high or too low
+
+    def respond(self, query: dict[str, Any], read: Callable[[ComparedService], Document]) -> HttpResponse:
+        """Return the document that ``read`` builds for a validated query."""
+        reader = get_page_reader(self.tenants())
+        sel = aligned(Selection(self.tenants(), query["matchers"], None, query["from"], query["until"]))
+        document = read(read_service(reader, sel, query["service"], query["release"], query["baseline"]))
+        return self.result_response(reader.log.result(None), **document)
+
+
+class EndpointsView(_ServiceView):
+    """The endpoints of a service."""
+
+    @extend_schema(operation_id="endpoints", parameters=[EndpointsQuery], responses={200: EndpointsResponse, **_ERRORS})
+    def get(self, request: Request) -> HttpResponse:
+        """List the routes and tasks of a service with their durations, failures and queries, beside a baseline."""
+        return self.respond(self.read_query(EndpointsQuery), endpoints_document)
+
+
+class LinesView(_ServiceView):
+    """The lines of an endpoint."""
+
+    @extend_schema(operation_id="lines", parameters=[LinesQuery], responses={200: LinesResponse, **_ERRORS})
+    def get(self, request: Request) -> HttpResponse:
+        """Split the mean duration of a route or task by line of application code, beside a baseline."""
+        query = self.read_query(LinesQuery)
+        return self.respond(query, lambda compared: lines_document(compared, query["endpoint"]))

@@ -1,0 +1,131 @@
+"""A service's endpoints and an endpoint's lines as JSON documents, with the figures of their pages."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from ingest.calls.kinds import CallKind
+from ingest.calls.measures import MEASURE_TABLE, Measure
+from ingest.calls.summary import CallSummary
+from ingest.profiles.calls import Handler
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.types import QueryRejectedError, Selection
+from ingest.service_stats.endpoints import baseline_calls, baseline_handlers, breakdowns, slow_instance, total_durations
+from ingest.service_stats.line_table import NAMED_ROWS, LineRow, has_own_code, line_rows, time_parts
+from ingest.service_stats.reader import PageReader, narrowed
+from ingest.service_stats.scope import ComparedService, read_compared
+from ingest.service_stats.services import with_calls
+from ingest.service_stats.stack_costs import CostKind
+
+Document = dict[str, Any]
+
+_MAX_LEAVES: Final = 4
+_MAX_SUGGESTED: Final = 8
+
+
+def read_service(reader: PageReader, sel: Selection, name: str, release: str, baseline: str) -> ComparedService:
+    """Return a service with its calls. Raises QueryRejectedError if it, the release or the baseline has no profiles."""
+    compared = read_compared(reader, sel, name, release, baseline)
+    if compared is None:
+        raise _rejected(f"The service {name} has no profiles in this time range.")
+    if compared.notices:
+        raise _rejected(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
+    return replace(compared, service=with_calls(reader, compared.whole, [compared.service], by_handler=True)[0])
+
+
+def endpoints_document(compared: ComparedService) -> Document:
+    """List the routes and tasks of a service by their total duration."""
+    service = compared.service
+    now, before, kinds = service.handlers(compared.release), baseline_handlers(compared), service.kinds()
+    endpoints = [
+        {
+            **_handler(handler),
+            "kind": kinds.get(handler, CallKind.ORDINARY),
+            "calls": _calls(now[handler]),
+            "baseline_calls": _calls(before[handler]) if handler in before else None,
+        }
+        for handler in total_durations(service, compared.release)
+    ]
+    return {**_sides(compared), "endpoints": endpoints}
+
+
+def lines_document(compared: ComparedService, title: str) -> Document:
+    """Split the mean duration of an endpoint by line. Without a title, the one with the largest total is chosen.
+
+    Raises QueryRejectedError unless exactly one route or task has this title or name.
+    """
+    service, handler = compared.service, _chosen(compared, title)
+    sel, summary = narrowed(compared.now, *handler.exact_matchers), service.handlers(compared.release)[handler]
+    in_range = service.handlers(compared.baseline_release).get(handler, CallSummary())
+    before, earlier = baseline_calls(compared, handler, in_range)
+    now, old = (breakdown.costs for breakdown in breakdowns(compared, sel, summary, before, earlier))
+    outlier = slow_instance(compared, sel)
+    return {
+        **_sides(compared),
+        **_handler(handler),
+        "calls": _calls(summary),
+        "baseline_calls": _calls(earlier) if before else None,
+        "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
+        "lines": [_line(row) for row in line_rows(now, old, has_own_code((*now, *old)))],
+    }
+
+
+def _chosen(compared: ComparedService, title: str) -> Handler:
+    summaries = compared.service.handlers(compared.release)
+    timed = [
+        handler
+        for handler in total_durations(compared.service, compared.release)
+        if summaries[handler].total(Measure.DURATION)
+    ]
+    if not timed:
+        raise _rejected(f"The service {compared.service.name} has no timed calls in this time range.")
+    matches = [handler for handler in timed if title in ("", handler.title)][:1]
+    matches = matches or [handler for handler in timed if handler.name == title]
+    if len(matches) != 1:
+        titles = ", ".join(handler.title for handler in (matches or timed)[:_MAX_SUGGESTED])
+        raise _rejected(
+            f"{'Several endpoints are' if matches else 'No endpoint is'} named {title}. Choose from: {titles}."
+        )
+    return matches[0]
+
+
+def _sides(compared: ComparedService) -> Document:
+    return {
+        "service": compared.service.name,
+        "release": compared.release,
+        "baseline": compared.baseline,
+        "from_ms": compared.whole.start_ms,
+        "until_ms": compared.whole.end_ms,
+    }
+
+
+def _handler(handler: Handler) -> Document:
+    return {"title": handler.title, "labels": handler.labels}
+
+
+def _calls(summary: CallSummary) -> Document:
+    means = {info.json_name: summary.mean_or_none(measure) for measure, info in MEASURE_TABLE.items()}
+    return {"count": summary.calls, **means, "median_ns": summary.median_ns, "p95_ns": summary.p95_ns}
+
+
+def _line(row: LineRow) -> Document:
+    site = row.shown.site
+    leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
+    return {
+        **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
+        "text": row.shown.text,
+        **_times(row),
+        "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
+        "queries": row.now.part(CostKind.QUERIES),
+        "callees": [{"name": leaf.shown.site.function, **_times(leaf)} for leaf in leaves[:_MAX_LEAVES]],
+    }
+
+
+def _times(row: LineRow) -> Document:
+    now_ns, before_ns = (side.total if side.costs else None for side in row)
+    return {"mean_ns": now_ns, "baseline_ns": before_ns}
+
+
+def _rejected(message: str) -> QueryRejectedError:
+    return QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))

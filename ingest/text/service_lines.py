@@ -1,0 +1,98 @@
+"""Words the documents of findings, endpoints and lines. ``phlare`` and MCP print the same lines.
+
+The lines contain names from profiles, which the caller must escape.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from ingest.text.units import counted, quantity, share, shown_ns
+from ingest.time_units import NS_PER_MS
+
+_Document = Mapping[str, Any]
+_UNKNOWN: Final = "\N{EN DASH}"
+#: A function, statement or destination below a line is listed if it has this fraction of the endpoint's duration.
+_MIN_CALLEE_FRACTION: Final = 0.05
+
+
+def finding_lines(document: _Document, service: str) -> Iterator[str]:
+    """Yield the lines of a response of ``/api/v1/attention``, for one service or for all."""
+    findings = [finding for finding in document["findings"] if service in ("", finding.get("service", service))]
+    shown = [finding for finding in findings if not (finding["is_aside"] or finding["is_silenced"])]
+    yield from document["unknown"]
+    for finding in shown:
+        since = f" (since {_time(finding['since_ms'])})" if finding["since_ms"] else ""
+        yield " ".join(filter(None, (f"{finding['kind']}{since}:", finding["text"], finding["advice"])))
+    if not shown:
+        is_known = document["judged_ms"] and not document["unknown"]
+        yield "Nothing needs attention." if is_known else "No findings, but not all profiles have been analysed."
+    if hidden := len(findings) - len(shown):
+        yield f"{counted(hidden, 'finding')} silenced or dismissed."
+    yield from (waiting["text"] for waiting in document["waiting"] if service in ("", waiting["service"]))
+
+
+def endpoint_lines(document: _Document) -> Iterator[str]:
+    """Yield the lines of a response of ``/api/v1/endpoints``."""
+    yield _heading(document)
+    for endpoint in document["endpoints"]:
+        kind = f" ({endpoint['kind'].replace('_', ' ')})" if endpoint["kind"] else ""
+        yield f"{endpoint['title']}{kind}: {_figures(endpoint['calls'], endpoint['baseline_calls'])}"
+    if not document["endpoints"]:
+        yield "No calls were counted."
+
+
+def line_table_lines(document: _Document) -> Iterator[str]:
+    """Yield the lines of a response of ``/api/v1/lines``."""
+    yield _heading(document)
+    yield f"{document['title']}: {_figures(document['calls'], document['baseline_calls'])}"
+    if outlier := document["outlier"]:
+        means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
+        yield f"The {outlier['label']} {outlier['value']} is slower: its calls last {means}."
+    has_baseline, min_ns = bool(document["baseline_calls"]), _MIN_CALLEE_FRACTION * document["calls"]["duration_ns"]
+    for line in document["lines"]:
+        position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
+        parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
+        parts += [f"{line['queries']:.3g} queries"] if line["queries"] else []
+        yield f"  {_compared(line, has_baseline)} {line['function']}{position}{': ' * bool(parts)}{', '.join(parts)}"
+        yield from [f"      | {line['text']}"] if line["text"] else []
+        for callee in line["callees"]:
+            if max(callee["mean_ns"] or 0, callee["baseline_ns"] or 0) >= min_ns:
+                yield f"      {_compared(callee, has_baseline)} {callee['name']}"
+
+
+def _heading(document: _Document) -> str:
+    subject = " ".join(filter(None, (document["service"], document["release"])))
+    against = f", against {document['baseline']}" if document["baseline"] else ""
+    return f"{subject}, {_time(document['from_ms'])} to {_time(document['until_ms'])}{against}"
+
+
+def _figures(calls: _Document, baseline: _Document | None) -> str:
+    def texts(side: _Document) -> dict[str, str]:
+        rate, queries = side["failure_rate"], side["queries"]
+        return {
+            "calls": str(round(side["count"])),
+            "mean": _duration(side["duration_ns"]),
+            "p95": _duration(side["p95_ns"]),
+            "failed": _UNKNOWN if rate is None else share(round(rate * 10**9), 10**9),
+            "queries": _UNKNOWN if queries is None else f"{queries:.3g}" if queries < 1000 else f"{queries:.0f}",
+        }
+
+    now, before = texts(calls), texts(baseline) if baseline else {}
+    return ", ".join(
+        f"{name} {text}" + (f" (was {before[name]})" if before.get(name, text) != text else "")
+        for name, text in now.items()
+    )
+
+
+def _compared(times: _Document, has_baseline: bool) -> str:
+    return _duration(times["mean_ns"]) + (f" (was {_duration(times['baseline_ns'])})" if has_baseline else "")
+
+
+def _duration(time_ns: float | None) -> str:
+    return _UNKNOWN if time_ns is None else quantity(round(time_ns), "nanoseconds")
+
+
+def _time(time_ms: int) -> str:
+    return f"{shown_ns(time_ms * NS_PER_MS)} UTC"
