@@ -127,7 +127,7 @@ class ServiceSummary:
 
 def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
     """Return the services that have profiles in a selection, sorted by name, without their calls."""
-    types = _read_types(reader, sel)
+    types = read_types(reader, sel)
     memory = cache(lambda: dict(_read_memory(reader, sel, types)))
     services: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
@@ -187,7 +187,8 @@ def _by_type(types: Mapping[str, Collection[ProfileType]]) -> dict[ProfileType, 
     return names
 
 
-def _read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
+def read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
+    """Return the profile types of each service that has profiles in a selection."""
     types: dict[str, set[ProfileType]] = defaultdict(set)
     for labels in reader.log.value(reader.querier.series(sel, (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE))):
         if isinstance(kind := parse_profile_type(label_value(labels, LABEL_PROFILE_TYPE)), ProfileType):

@@ -32,6 +32,7 @@ from ingest.wiring.calls import get_page_reader
 
 T = TypeVar("T")
 
+DEFAULT_START: Final = "now-1h"
 #: The parameters that links pass on from page to page.
 _SHARED_PARAMETERS: Final = ("from", "until", "query", "code")
 
@@ -112,7 +113,7 @@ def fleet_page(
     name: str,
     fill: Callable[[FleetPage], Mapping[str, Any]],
     always: Mapping[str, Any] | None = None,
-    default_start: str = "now-1h",
+    default_start: str = DEFAULT_START,
 ) -> HttpResponse:
     """Render the template ``name`` with the context that ``fill`` returns, or with an error message.
 

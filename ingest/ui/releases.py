@@ -65,12 +65,12 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
                 "name": one.function,
                 "before": shown_share(one.left_share),
                 "now": shown_share(one.right_share),
-                "address": page.link("/diff", {**sides, "fn": one.function}),
+                "address": page.link("/diff", {**sides, "service": service.name, "fn": one.function}),
             }
             for one in further_causes(found)
         ],
         "upgrades": [(upgrade, upgrade in blamed_upgrades(found)) for upgrade in found.upgrades],
-        "diff_address": page.link("/diff", sides),
+        "diff_address": page.link("/diff", {**sides, "service": service.name}),
         "export_address": page.link("/report/diff", {**sides, "type": None, "profile_type": service.main_type.id}),
     }
 

@@ -26,6 +26,7 @@ from ingest.reports.weekly import last_monday_ms
 from ingest.reports.wording import Style, format_time, visible
 from ingest.service_stats.usage import Period, UsageReader
 from ingest.time_units import MS_PER_WEEK
+from ingest.ui.service_frame import REPORT, frame_context
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
 from ingest.wiring.reports import get_explanation, get_report, get_style
@@ -39,6 +40,7 @@ _FAILURES: Final = (RequestRejectedError, QueryRejectedError, UnavailableError, 
 def report(request: HttpRequest) -> HttpResponse:
     """Show the report of one service or of all services."""
     context: dict[str, Any] = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
+    context |= frame_context(request, REPORT) if request.GET.get("format") not in FORMATS else {}
     try:
         tenant, query = only_one(_tenants(request)), _read(request, ReportQuery)
         if isinstance(tenant, Rejection):

@@ -13,8 +13,8 @@ from django.views.decorators.http import require_safe
 from ingest.calls.kinds import CallKind
 from ingest.calls.measures import Measure
 from ingest.calls.summary import CallSummary
-from ingest.profiles.call_types import CALL_DURATION, QUERIES, QUERY_DURATION
-from ingest.profiles.incidents import DEATHS, RUNS
+from ingest.profiles.call_types import CALL_DURATION, QUERY_DURATION
+from ingest.profiles.incidents import RUNS
 from ingest.service_stats.activity import read_activity
 from ingest.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.service_stats.services import with_calls
@@ -32,6 +32,7 @@ from ingest.ui.line_table import LineTable
 from ingest.ui.memory_extremes import limit_panel, peak_panel
 from ingest.ui.releases import releases_tab
 from ingest.ui.runs import is_between_runs, runs_tab
+from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names
 from ingest.ui.service_scope import ServiceScope
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
@@ -53,16 +54,15 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     scope = replace(scope, service=with_calls(page.reader, scope.whole, [scope.service], by_handler=True)[0])
     types = scope.service.types
     is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}
-    tabs: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {"overview": partial(_overview, is_script=is_script)}
-    if RUNS in types.every:
-        tabs["runs"] = runs_tab
-    tabs["releases"] = releases_tab
-    if QUERIES in types.every:
-        tabs["queries"] = _queries
-    if types.memory:
-        tabs["memory"] = _memory
-    if DEATHS in types.every:
-        tabs["deaths"] = deaths_tab
+    contents: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {
+        "overview": partial(_overview, is_script=is_script),
+        "runs": runs_tab,
+        "releases": releases_tab,
+        "queries": _queries,
+        "memory": _memory,
+        "deaths": deaths_tab,
+    }
+    tabs = tab_names(types)
     tab = page.given.get("tab", "")
     if tab not in tabs:
         tab = "runs" if is_script and is_between_runs(scope) else "overview"
@@ -70,11 +70,13 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     return {
         **scope.context(),
         "tab": tab,
-        "tabs": [(name, scope.link(tab=name)) for name in tabs],
-        "flame_address": scope.explore(scope.whole, scope.service.main_type),
-        "report_address": page.onward("/report", service=scope.service.name),
+        "tabs": [
+            *((name, scope.link(tab=name)) for name in tabs),
+            (FLAME_GRAPH, scope.explore(scope.whole, scope.service.main_type)),
+            (REPORT, page.onward("/report", service=scope.service.name)),
+        ],
         "alert_address": page.link("/alerts", {"new": alert, "service": scope.service.name}),
-        **tabs[tab](scope),
+        **contents[tab](scope),
     }
 
 

@@ -22,6 +22,7 @@ from ingest.operations.types import QueueAction
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.promql.evaluate import function_names
 from ingest.ui.files import file_context
+from ingest.ui.service_frame import FLAME_GRAPH, frame_context
 from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
 from ingest.wiring.operations import get_ring_actions
 
@@ -32,7 +33,8 @@ _SIDES = (("left", "A", "baseline"), ("right", "B", "comparison"))
 @require_safe
 def explore(request: HttpRequest) -> HttpResponse:
     """Show services, their profile types, a timeline and a flame graph."""
-    return render(request, "ingest/explore.html", {"nav": "explore", "origin": origin(request)})
+    context = {"nav": "explore", "origin": origin(request), **frame_context(request, FLAME_GRAPH)}
+    return render(request, "ingest/explore.html", context)
 
 
 @require_safe
@@ -64,7 +66,7 @@ def tokens(request: HttpRequest) -> HttpResponse:
 @require_safe
 def diff(request: HttpRequest) -> HttpResponse:
     """Compare two queries."""
-    return render(request, "ingest/diff.html", {"nav": "diff", "sides": _SIDES})
+    return render(request, "ingest/diff.html", {"nav": "diff", "sides": _SIDES, **frame_context(request, "releases")})
 
 
 @require_safe

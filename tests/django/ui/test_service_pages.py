@@ -196,3 +196,15 @@ def test_memory_does_not_add_a_pod_to_the_pod_that_it_replaced(tmp_path: Path, o
         push(deployment, profiles)
         home = deployment.get("/overview", {"from": START_MS, "until": END_MS}).decode()
     assert figures(home, "shop 1.5")["memory"] == expected
+
+
+def test_the_flame_graph_comparison_and_report_of_a_service_have_its_tabs(page: GetPage) -> None:
+    def tabs(html: str) -> str:
+        return text_of("".join(re.findall(r'<nav class="page-tabs" aria-label="Service">.*?</nav>', html)))
+
+    service = page("/service", service="shop", tab="releases")
+    assert tabs(service) == "Overview Releases Queries Memory Flame graph Report"
+    for path in ("/explore", "/diff", "/report"):
+        assert re.search(f'href="{path}\\?[^"]*service=shop', service)
+        assert tabs(page(path, service="shop")) == tabs(service)
+        assert not tabs(page(path))

@@ -1,0 +1,59 @@
+"""The heading and tabs of a service, which also frame its flame graph, comparison and report."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from django.http import HttpRequest
+
+from ingest.api.access.tenancy import Scope
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.profiles.call_types import QUERIES
+from ingest.profiles.incidents import DEATHS, RUNS
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.reasons import Rejection
+from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.service_stats.reader import narrowed
+from ingest.service_stats.services import ServiceTypes, read_types
+from ingest.ui.fleet import DEFAULT_START, FleetPage
+from ingest.ui.tenancy import tenants_of_page
+
+FLAME_GRAPH: Final = "flame graph"
+REPORT: Final = "report"
+
+
+def tab_names(types: ServiceTypes) -> list[str]:
+    """Return the tabs of the service page for which a service has data."""
+    has_data = {
+        "overview": True,
+        "runs": RUNS in types.every,
+        "releases": True,
+        "queries": QUERIES in types.every,
+        "memory": types.memory is not None,
+        "deaths": DEATHS in types.every,
+    }
+    return [name for name in has_data if has_data[name]]
+
+
+def frame_context(request: HttpRequest, tab: str) -> dict[str, Any]:
+    """Return the context of ``service/frame.html`` for a page whose parameter ``service`` names a service.
+
+    Without that parameter, or if the service cannot be read, the page has no frame.
+    """
+    name = request.GET.get("service", "")
+    if not name or isinstance(tenants := tenants_of_page(request, Scope.QUERY), Rejection):
+        return {}
+    times = {end: request.GET.get(end) or request.GET.get(f"right_{end}") for end in ("from", "until")}
+    page = FleetPage(tenants, {"from": DEFAULT_START, **{end: time for end, time in times.items() if time}}, [])
+    service = Matcher(LABEL_SERVICE_NAME, "=", name)
+    try:
+        types = read_types(page.reader, narrowed(page.selection, service)).get(name)
+    except (RequestRejectedError, QueryRejectedError, UnavailableError):
+        return {}
+    if types is None:
+        return {}
+    tabs = [(own, page.onward("/service", service=name, tab=own)) for own in tab_names(types)]
+    flame_address = page.onward("/explore", service=name, query=selector_text((service,)), type=types.main[0].id)
+    tabs += (FLAME_GRAPH, flame_address), (REPORT, page.onward("/report", service=name))
+    return {"framed_service": name, "tab": tab, "tabs": tabs}
