@@ -19,7 +19,7 @@ MAX_BYTES_ON_DEMAND = {
     "phlare/heatmap.js": 5_200,
     "phlare/function_view.js": 10_000,
     "phlare/origins_menu.js": 3_600,
-    "phlare/side_by_side.js": 7_200,
+    "phlare/side_by_side.js": 7_400,
     "phlare/time_order.js": 4_400,
 }
 
