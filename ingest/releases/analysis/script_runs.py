@@ -21,6 +21,7 @@ from ingest.releases.analysis.thresholds import (
     MIN_QUERIES,
     MIN_QUERY_CHANGE,
     MIN_RUN_CHANGE_NS,
+    MIN_RUN_CPU_CHANGE_NS,
     MIN_RUNS,
     RUN_RANK_DEVIATIONS,
 )
@@ -73,9 +74,12 @@ def _differs(measure: Measure, left: Sequence[CallSummary], right: Sequence[Call
     before, after = (np.sort([run.mean(measure) for run in runs]) for runs in (left, right))
     smaller, larger = sorted((np.median(before), np.median(after)))
     time_change = MIN_COMMON_CHANGE if min(len(left), len(right)) >= MIN_CALLS else MIN_FEW_RUNS_CHANGE
-    least, fraction = {Measure.FAILURES: (1, 0), Measure.QUERIES: (MIN_QUERIES, MIN_QUERY_CHANGE)}.get(
-        measure, (MIN_RUN_CHANGE_NS, time_change)
-    )
+    least, fraction = {
+        Measure.FAILURES: (1, 0),
+        Measure.QUERIES: (MIN_QUERIES, MIN_QUERY_CHANGE),
+        Measure.CPU: (MIN_RUN_CPU_CHANGE_NS, time_change),
+        Measure.DURATION: (MIN_RUN_CHANGE_NS, time_change),
+    }[measure]
     # The share of the pairs in which the right run is the larger; ties count half.
     share = np.mean([before.searchsorted(after, "left"), before.searchsorted(after, "right")]) / len(left)
     deviation = math.sqrt((len(left) + len(right) + 1) / (12 * len(left) * len(right)))

@@ -236,6 +236,8 @@ MIN_RUNS: Final = 3
 #: The one-sided 5 % level of the rank test of runs, in standard deviations.
 RUN_RANK_DEVIATIONS: Final = 1.645
 #: The smallest change in a script's median time: as a fraction with fewer than ``MIN_CALLS`` runs, which may all have
-#: met a busy machine, and in nanoseconds, because the interpreter's start-up varies.
+#: met a busy machine, and in nanoseconds, because the interpreter's start-up varies. Its CPU time varies far less
+#: than its duration, which includes reading files.
 MIN_FEW_RUNS_CHANGE: Final = 0.6
 MIN_RUN_CHANGE_NS: Final = 100e6
+MIN_RUN_CPU_CHANGE_NS: Final = 20e6

@@ -10,10 +10,12 @@ from typing import Any
 import pytest
 
 from ingest.cli.comparison_formats import Limit, as_markdown, as_text
+from ingest.profiles.call_types import BACKLOG_CPU
 from ingest.releases.analysis.documents import comparison_document
 from ingest.releases.comparer import PerCallComparer
-from tests.support.comparing.requests import View, Work, report_packages, serve
+from tests.support.comparing.requests import Frame, View, Work, report_packages, serve
 from tests.support.comparing.traffic import CPU, Traffic
+from tests.unit.releases.test_runs_and_killed_calls import compared, runs
 
 SECONDS, LIMIT = 200, Limit("+", 1)
 VERSIONS = {"Python": "3.12.1", "api": "1.0", "client": "1.0", "models": "1.0", "server": "1.0"}
@@ -120,3 +122,33 @@ def test_without_calls_a_function_is_blamed_on_the_upgrade_of_its_package() -> N
     result = comparison_document(PerCallComparer(*traffic.stored()).compare(*sides, 0.01).value, CPU, 0.01)
 
     assert result["sentence"].startswith("api 0.0 → 1.0: get_fields is new: ")
+
+
+@pytest.mark.parametrize(
+    ("file", "expected"),
+    [
+        ("/app/trust.py", "The CPU time grew most in <module> (trust.py:2)."),
+        (
+            "/env/site-packages/tls/trust.py",
+            "The CPU time grew most in <module> (job.py:2), which calls _find_and_load. "
+            "<module> (tls/trust.py) adds 60 ms of CPU per run.",
+        ),
+    ],
+)
+def test_a_slower_import_of_a_short_script_is_told_from_one_that_moved(file: str, expected: str) -> None:
+    def imports(line: int, *frames: Frame) -> tuple[Frame, ...]:
+        return ("<module>", "/app/job.py", line), ("_find_and_load", "<frozen importlib._bootstrap>", 1), *frames
+
+    codec, finder = ("<module>", "/env/site-packages/codec.py", 2), ("find", "/env/site-packages/loader.py", 2)
+    costs_ms = {
+        "1": {imports(1, codec): 30},
+        "2": {imports(1, finder, codec): 30, imports(2, ("<module>", file, 2)): 60},
+    }
+    scripts = {version: runs(version, [sum(stacks.values()) / 1000] * 3) for version, stacks in costs_ms.items()}
+    for version, script in scripts.items():
+        for samples in (samples for (kind, _), samples in script.profiles.items() if kind in (CPU, BACKLOG_CPU)):
+            [(_, labels)] = samples
+            samples.clear()
+            samples.update({(stack, labels): ms * 10**6 for stack, ms in costs_ms[version].items()})
+
+    assert compared(*scripts.values())["sentence"] == f"job.py takes 90 ms of CPU per run, was 30. {expected}"
