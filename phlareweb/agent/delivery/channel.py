@@ -28,7 +28,7 @@ _REPORT_SECONDS = 1.0
 _RESPAWN_SECONDS = 5.0
 
 # Bound early, so that the program's mocks are not called.
-_open, _close, _getpid = os.open, os.close, os.getpid
+_open, _read, _close, _getpid = os.open, os.read, os.close, os.getpid
 _geteuid = getattr(os, "geteuid", int)  # on Windows, the module must still report that Linux is needed
 
 _reported: set[str] = set()
@@ -145,7 +145,9 @@ class Channel:
     def close_later(self, send_exit_status: Callable[[int, int], None]) -> None:
         """Like :meth:`close`, but ``_native.send_exit_status`` completes the message and waits for the upload."""
         with suppress(Exception):
-            connection = self._send(self._message(Request.EXIT, exit_status=protocol.STATUS_FOLLOWS), {})
+            memory = _read_own_file("smaps_rollup"), _read_own_file("status")
+            message = self._message(Request.EXIT, exit_status=protocol.STATUS_FOLLOWS, last_memory=memory)
+            connection = self._send(message, {})
             send_exit_status(connection.detach(), int(1000 * (protocol.EXIT_WAIT_SECONDS + _REPORT_SECONDS)))
 
     def _request(self, message: ProcessMessage, wait_seconds: float) -> bool:
@@ -217,6 +219,14 @@ class Channel:
         self._next_spawn = time.monotonic() + _RESPAWN_SECONDS
         with suppress(ChildProcessError):  # the program may reap all children, or ignore SIGCHLD
             os.waitpid(child, 0)
+
+
+def _read_own_file(name: str) -> bytes:
+    """Return a short file of ``/proc/self``, or nothing if it cannot be read."""
+    with suppress(OSError), ExitStack() as stack:
+        stack.callback(_close, file := _open(f"/proc/self/{name}", os.O_RDONLY))
+        return _read(file, 1 << 16)
+    return b""
 
 
 def _is_acknowledged(connection: _socket.socket, seconds: float) -> bool:

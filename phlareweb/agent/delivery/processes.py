@@ -17,7 +17,13 @@ from phlareweb.agent.delivery.process_slots import ProcessSlots
 from phlareweb.agent.delivery.procfs import listens_on_tcp, parent_pid, process_state, read_file, start_time
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.delivery.protocol import ProcessMessage
-from phlareweb.agent.delivery.resident_memory import Gauges, ResidentMemory, memory_gauges, read_resident_memory
+from phlareweb.agent.delivery.resident_memory import (
+    Gauges,
+    ResidentMemory,
+    memory_gauges,
+    parse_resident_memory,
+    read_resident_memory,
+)
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.delivery.runs import Run
 from phlareweb.agent.delivery.source_files import SourceRequest
@@ -66,7 +72,9 @@ class ProfiledProcess:
     def measure(self) -> None:
         """Update :attr:`memory`, unless the process has exited."""
         try:
-            self.memory = read_resident_memory(self.message.pid, self.rollup) or self.memory
+            last = self.message.last_memory
+            memory = parse_resident_memory(*last) if last else read_resident_memory(self.message.pid, self.rollup)
+            self.memory = memory or self.memory
         except ProcessLookupError:
             state = process_state(self.message.pid)
             self.has_called_exec |= (

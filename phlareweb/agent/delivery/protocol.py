@@ -104,6 +104,8 @@ class ProcessMessage(NamedTuple):
     #: With ``Request.EXIT``: see ``Ending``. The status may be ``STATUS_FOLLOWS``.
     exit_status: int | None = None
     exception: Stack = ()
+    #: With ``STATUS_FOLLOWS``: its ``smaps_rollup`` and ``status`` from before the interpreter frees its objects.
+    last_memory: tuple[bytes, bytes] | None = None
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

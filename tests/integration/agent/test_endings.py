@@ -87,6 +87,14 @@ print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
     assert 200 < receiver.total("peak_memory") >> 20 < 260
 
 
+def test_the_last_resident_memory_is_from_before_the_interpreter_frees_its_objects(receiver: ProfileReceiver) -> None:
+    receiver.profile(python("table = b'x' * (100 << 20)"))
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    anonymous = receiver.select("inuse_resident_space", "[anonymous memory]")
+    assert max(anonymous, key=lambda sample: sample.time_ns).value > 100 << 20
+
+
 def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver) -> None:
     code = "import socket; server = socket.create_server(('127.0.0.1', 0)); print(flush=True); sys.stdin.read()"
     command = [*receiver.phlare_run("--init"), *python(code)]
