@@ -9,6 +9,7 @@ from phlareweb.agent.calls import Call
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.layout import Layout
 from phlareweb.agent.native_ids import DefinitionIds
+from phlareweb.agent.queries import Operation
 
 def open(
     layout: Layout, labels: ContextVar[Any], span: ContextVar[bytes], call: ContextVar[Any], link: ContextVar[object], /
@@ -73,7 +74,7 @@ def log_imports(sample: bytes, /) -> None:
 def begin_call(pairs: LabelPairs, /) -> Call:
     """See ``Recorder.begin_call``."""
 
-def count_query(start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None:
+def count_query(start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None:
     """See ``Recorder.count_query``."""
 
 def call_site() -> int:
@@ -135,6 +136,14 @@ def hook_locks(
     /,
 ) -> bool:
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
+
+def observe_queries(
+    owner: type, method: str, observer: Callable[[object, int, int, bool], None], skip: ContextVar[bool], /
+) -> bool:
+    """After each call of a C method, pass its first argument, duration, weight and failure to ``observer``.
+
+    Calls are not observed while ``skip`` is true.
+    """
 
 def hook_allocators() -> bool:
     """Sample Python's allocators; return whether that works."""

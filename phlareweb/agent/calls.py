@@ -13,6 +13,7 @@ from phlareweb.agent.stacks import cut, frame_of
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
 now_ns = partial(time.monotonic_ns)
+unix_seconds = partial(time.time)
 
 
 class Call(Protocol):

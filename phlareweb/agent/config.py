@@ -61,6 +61,8 @@ class AgentConfig:
     stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
     source: bool = False  #: send the source text of hot functions
     sql: bool = False  #: send SQL statements, without their literals
+    outgoing: bool = True  #: count outgoing calls by destination
+    queue_time: bool = True  #: measure the time in queues, and stamp tasks for it
     packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
     lock_label: LockLabel = LockLabel.OPERATION
     #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
@@ -98,6 +100,8 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
         source=env.env_bool("PHLARE_AGENT_SOURCE", False),
         sql=env.env_bool("PHLARE_AGENT_SQL", False),
+        outgoing=env.env_bool("PHLARE_AGENT_OUTGOING", True),
+        queue_time=env.env_bool("PHLARE_AGENT_QUEUE_TIME", True),
         packages=_packages(env),
         lock_label=LockLabel(env.env_choice("PHLARE_AGENT_LOCK_LABEL", LockLabel.OPERATION, list(LockLabel))),
         sample_rate_hz=env.env_int(

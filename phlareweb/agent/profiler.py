@@ -37,7 +37,7 @@ class ProcessProfiler:
 
     def __init__(self, config: AgentConfig) -> None:
         """Create the profiler without starting it."""
-        self._config = config
+        self.config = config
         self._channel = Channel(config)
         self.import_hooks = ImportHooks()
         self._loops = RunningLoops()
@@ -49,6 +49,7 @@ class ProcessProfiler:
         self.begin_call: Callable[[LabelPairs], Call] = self._begin_first_call
         self.count_query: QueryCounter = self._uncounted.count_query
         self.call_site: Callable[[], object] = self._uncounted.call_site
+        self._pending: list[Callable[[], None]] = []
         self._locks: dict[int, Any] = {}
         self._attempted_pid = 0  #: the process in which a start was last attempted
         self._has_started = False
@@ -84,6 +85,13 @@ class ProcessProfiler:
                 self._start()
             except Exception as error:
                 report_once(f"not profiled: {type(error).__name__}: {error}")
+
+    def when_running(self, function: Callable[[], None]) -> None:
+        """Call a function once: now, or else when profiling starts."""
+        if self.is_running:
+            function()
+        else:
+            self._pending.append(function)
 
     def enter_labels(self, pairs: LabelPairs) -> ActiveLabels:
         """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
@@ -159,6 +167,8 @@ class ProcessProfiler:
         self.begin_call, self.count_query = recorder.begin_call, recorder.count_query
         self.links.capture_link, self.links.run_linked = recorder.capture_link, recorder.run_linked
         self.call_site, self._has_started = recorder.call_site, True
+        while self._pending:
+            self._pending.pop()()
 
     def _start_best_recorder(self) -> Recorder:
         """Start the native recorder, or else the fallback. Each is imported only if it is needed."""
@@ -166,7 +176,7 @@ class ProcessProfiler:
             if "t" in sys.abiflags:  # the import alone would crash
                 raise OSError("free-threaded Python has another ABI")
             recorder: Recorder = import_module("phlareweb.agent.native_recorder").NativeRecorder(
-                self._config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
+                self.config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
             )
             recorder.start()
             return recorder
@@ -175,7 +185,7 @@ class ProcessProfiler:
         except OSError as error:
             cause = f"cannot be used ({error})"
         fallback = import_module("phlareweb.agent.fallback.recorder")
-        recorder = fallback.FallbackRecorder(self._config, self._channel, self._loops, self._tasks, self.ensure_started)
+        recorder = fallback.FallbackRecorder(self.config, self._channel, self._loops, self._tasks, self.ensure_started)
         recorder.start()
         report_once(f"the profiler's compiled part {cause}: {fallback.LIMITS}")
         return recorder

@@ -1,13 +1,40 @@
-"""Links an SQL query to the coroutines that await it."""
+"""What ``count_query`` counts: SQL queries, outgoing calls and waits in a queue. All have a duration and a stack."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextvars import ContextVar
 from typing import TypeAlias
 
-#: What ``count_query`` counts: an SQL query, with its statement if that is sent.
-Operation: TypeAlias = str | None
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.call_profiles import bucket_frame
+from phlareweb.agent.delivery.profiles import ProfileSchema, Stack
+
+SQL, OUTGOING, QUEUE = range(3)
+#: The kind, the statement or destination, the number that it counts as, and how many of those failed.
+Tally: TypeAlias = tuple[int, str | None, int, int]
+#: One SQL query is just its statement, or None if statements are not sent.
+Operation: TypeAlias = Tally | str | None
+QUEUE_WAIT: Tally = (QUEUE, None, 1, 0)
 
 #: The result of ``ProcessProfiler.call_site`` in the coroutine that awaits the current function, if that function runs
 #: in another thread.
 awaiting: ContextVar[object] = ContextVar("phlare_awaiting", default=None)
+
+
+def operation_samples(
+    operation: Operation, stack: Stack, durations_ns: Sequence[int]
+) -> tuple[ProfileSchema, dict[Stack, list[int]]]:
+    """Return the schema and the samples for equal operations of one stack."""
+    kind, name, count, errors = operation if operation and isinstance(operation, tuple) else (SQL, operation, 1, 0)
+    if kind == QUEUE:
+        buckets: dict[Stack, list[int]] = {}
+        for duration_ns in durations_ns:
+            values = buckets.setdefault((bucket_frame(duration_ns),), [0, 0])
+            values[0] += 1
+            values[1] += duration_ns
+        return schemas.CALL_QUEUE, buckets
+    schema, file = (schemas.QUERIES, schemas.SQL_FILE) if kind == SQL else (schemas.OUTGOING, schemas.OUTGOING_FILE)
+    stack = ((name, file, 0), *stack) if name else stack or (schemas.NO_PYTHON_FRAME,)
+    values = [count * len(durations_ns), sum(durations_ns), errors * len(durations_ns)]
+    return schema, {stack: values[: len(schema.sample_types)]}

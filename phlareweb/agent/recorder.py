@@ -10,16 +10,17 @@ from typing import Any, Protocol
 from phlareweb.agent.calls import Call
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.queries import Operation
 
 
 class QueryCounter(Protocol):
     """Counts a query that began at ``start_ns`` and has just ended, for the stack that called the caller.
 
-    ``statement`` becomes the leaf frame. If the query runs in a greenlet, ``suspended`` is the innermost frame of the
+    ``operation`` says what it was. If the query runs in a greenlet, ``suspended`` is the innermost frame of the
     greenlet that awaits its result.
     """
 
-    def __call__(self, start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None: ...
+    def __call__(self, start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None: ...
 
 
 class Recorder(ABC):

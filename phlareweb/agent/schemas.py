@@ -15,6 +15,8 @@ ROOT_FRAMES = 64
 POLLS_PER_THRESHOLD = 4
 #: The file of a frame whose name is an SQL statement.
 SQL_FILE = "<sql>"
+#: The file of a frame whose name is the destination of an outgoing call.
+OUTGOING_FILE = "<outgoing>"
 
 _NS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
 _SPACE = ("space", _BYTES)
@@ -25,7 +27,11 @@ CALL_FAILURES = ProfileSchema("call_failures", (("failures", _COUNT), ("duration
 CALL_SAMPLES = ProfileSchema("call_samples", (("wall", _NS), ("cpu", _NS), ("calls", _COUNT)))
 #: Samples that were sent before it was known that their call or run would be counted, sent again with its count.
 CALL_BACKLOG = ProfileSchema(
-    "call_backlog", (("backlog_wall", _NS), ("backlog_cpu", _NS), ("backlog_queries", _COUNT), ("backlog_sql", _NS))
+    "call_backlog",
+    (
+        *(("backlog_wall", _NS), ("backlog_cpu", _NS), ("backlog_queries", _COUNT), ("backlog_sql", _NS)),
+        *(("backlog_requests", _COUNT), ("backlog_outgoing", _NS), ("backlog_errors", _COUNT)),
+    ),
 )
 #: One snapshot per upload. It is no gauge, because the server would extend it over the uploads that have no calls.
 RUNNING_CALLS = ProfileSchema("running_calls", (("samples", _COUNT),))
@@ -36,6 +42,8 @@ RUNS = ProfileSchema(
     "runs", (("runs", _COUNT), ("duration", _NS), ("run_cpu", _NS), ("queries", _COUNT), ("peak_memory", _BYTES))
 )
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
+OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), ("errors", _COUNT)))
+CALL_QUEUE = ProfileSchema("call_queue", (("queued", _COUNT), ("wait", _NS)))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))

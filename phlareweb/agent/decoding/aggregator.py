@@ -26,10 +26,12 @@ from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
+from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
+from phlareweb.agent.queries import operation_samples
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
 
@@ -269,13 +271,11 @@ class EventAggregator:
             stack, awaiting = interval.sites[sites]
             if awaiting:
                 stack = cut(stack + awaiting)
-            if statement:
-                stack = ((self._definitions[statement], schemas.SQL_FILE, 0), *stack)
-            stack = stack or (schemas.NO_PYTHON_FRAME,)
-            if long_call:
-                self._calls.add_long_queries(long_call, stack, durations)
-            key = stack, self._labeller.of_work(labels, call) + self._calls.state_of(long_call)
-            add_sample(self._profiles[schemas.QUERIES], key, len(durations), sum(durations))
+            schema, samples = operation_samples(self._definitions[statement], stack, durations)
+            pairs = self._labeller.of_work(labels, call)
+            if long_call and self._calls.add_long_operations(long_call, schema, samples):
+                pairs += self._calls.state_of(long_call)
+            add_samples(self._profiles[schema], {(stack, pairs): values for stack, values in samples.items()})
 
 
 def _ends_of(slots: Sequence[CallSlot], now_ns: int) -> dict[int, events.Header]:

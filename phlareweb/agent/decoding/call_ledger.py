@@ -29,7 +29,7 @@ from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.backlog import Backlog
 from phlareweb.agent.delivery.call_profiles import CallTotals
-from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import STILL_RUNNING, SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import NO_SPAN
@@ -146,10 +146,11 @@ class CallLedger:
         """Return the labels under which ``CpuAttribution`` gets the time and the samples of a call's meter."""
         return self.labels_of(self.name_of(call)) + self.state_of(call)
 
-    def add_long_queries(self, call: int, stack: Stack, durations_ns: list[int]) -> None:
-        """Note queries that were reported as ``STILL_RUNNING``."""
-        self._long[call].backlog.add(stack, backlog.QUERIES, len(durations_ns))
-        self._long[call].backlog.add(stack, backlog.SQL, sum(durations_ns))
+    def add_long_operations(self, call: int, schema: ProfileSchema, samples: Mapping[Stack, list[int]]) -> bool:
+        """Add queries or outgoing calls to the backlog of a long call. Return False for any other schema."""
+        for stack, values in samples.items():
+            self._long[call].backlog.add_operations(schema, stack, values)
+        return schema.name in backlog.OPERATION_COLUMNS
 
     def add_cpu_sample(self, event: SamplerEvent, stack: Stack) -> None:
         """Add a CPU sample to its call, if it has one."""

@@ -4,24 +4,31 @@ from __future__ import annotations
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import truncate
-from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 
 #: The indexes of the values.
-WALL, CPU, QUERIES, SQL = range(len(schemas.CALL_BACKLOG.sample_types))
+WALL, CPU, QUERIES, SQL, REQUESTS, OUTGOING, ERRORS = _COLUMNS = range(len(schemas.CALL_BACKLOG.sample_types))
+#: By the name of a profile, the indexes of its sample types.
+OPERATION_COLUMNS = {schemas.QUERIES.name: (QUERIES, SQL), schemas.OUTGOING.name: (REQUESTS, OUTGOING, ERRORS)}
 _MAX_STACKS = 20_000
 
 
 class Backlog:
-    """Wall time, CPU time and queries by stack, in bounded memory."""
+    """Wall time, CPU time, queries and outgoing calls by stack, in bounded memory."""
 
     def __init__(self) -> None:
         self._samples: Samples = {}
 
     def add(self, stack: Stack, column: int, value: int) -> None:
         """Add to one of the values of a stack."""
-        self._samples.setdefault((stack, ()), [0, 0, 0, 0])[column] += value
+        self._samples.setdefault((stack, ()), [0] * len(_COLUMNS))[column] += value
         if len(self._samples) > _MAX_STACKS:
             self._samples = truncate(self._samples, _MAX_STACKS // 2)
+
+    def add_operations(self, schema: ProfileSchema, stack: Stack, values: list[int]) -> None:
+        """Add a sample of queries or outgoing calls. Samples of other profiles are ignored."""
+        for column, value in zip(OPERATION_COLUMNS.get(schema.name, ()), values, strict=False):
+            self.add(stack, column, value)
 
     def total(self, column: int) -> int:
         """Return the sum over all stacks."""

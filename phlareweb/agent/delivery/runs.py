@@ -42,9 +42,8 @@ class Run:
                     add(stack, backlog.CPU, values[0])
                 elif name == schemas.WALL.name and pid == self.pid and _MAIN_THREAD in labels:
                     add(stack, backlog.WALL, values[0])
-                elif name == schemas.QUERIES.name:
-                    add(stack, backlog.QUERIES, values[0])
-                    add(stack, backlog.SQL, values[1])
+                elif name in backlog.OPERATION_COLUMNS:
+                    self._costs.add_operations(profile.schema, stack, values)
 
     def profiles(self, ending: Ending, last_stack: Stack, end_ns: int) -> SamplesBySchema:
         """Return all profiles of the run, which has ended at ``last_stack``."""

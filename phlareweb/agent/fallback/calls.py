@@ -12,12 +12,13 @@ from typing import Any, NamedTuple
 
 from phlareweb.agent import schemas
 from phlareweb.agent.calls import current_call, failure_stack, now_ns, running_call
+from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, Stack
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
-from phlareweb.agent.queries import awaiting
-from phlareweb.agent.schemas import SamplesBySchema, add_sample
+from phlareweb.agent.queries import Operation, awaiting, operation_samples
+from phlareweb.agent.schemas import SamplesBySchema
 from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
 from phlareweb.agent.stacks import cut, stack_of, without_dispatch
 from phlareweb.agent.template_frames import node_address, renderers
@@ -132,7 +133,7 @@ class CallCounter:
         self.on_switch, self.is_counting = on_switch, is_counting
         # `append` and `popleft` are atomic, so threads need no lock.
         self._calls: deque[tuple[LabelPairs, int, Stack]] = deque()
-        self._queries: deque[tuple[Stack, WorkLabels, int]] = deque()
+        self._queries: deque[tuple[Operation, Stack, WorkLabels, int]] = deque()
         self.running: set[CallRecord] = set()
         self._names: set[LabelPairs] = set()
         #: The keys are made of addresses. The references to the code objects keep those from being reused.
@@ -158,16 +159,14 @@ class CallCounter:
         """See :attr:`Recorder.call_site`."""
         return self.cached_stack(sys._getframe(1).f_back) if self.is_counting else None
 
-    def count_query(self, start_ns: int, statement: str | None = None, suspended: FrameType | None = None, /) -> None:
+    def count_query(self, start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None:
         """See :attr:`Recorder.count_query`."""
         if not self.is_counting:
             return
         duration_ns, stack = now_ns() - start_ns, without_dispatch(self.cached_stack(sys._getframe(1).f_back))
         if isinstance(callers := self.cached_stack(suspended) if suspended else awaiting.get(), tuple):
             stack = cut(stack + callers)
-        if statement:
-            stack = ((statement, schemas.SQL_FILE, 0), *stack)
-        self._queries.append((stack, work_labels(copy_context()), duration_ns))
+        self._queries.append((operation, stack, work_labels(copy_context()), duration_ns))
 
     def take(self, is_last: bool) -> SamplesBySchema:
         """Return the calls and queries since this method was last called."""
@@ -177,15 +176,19 @@ class CallCounter:
             totals.add(pairs, [duration_ns])
             if failure:
                 totals.add_failure(pairs, duration_ns, failure)
-        queries: Samples = {}
+        profiles = totals.take()
         for _ in range(len(self._queries)):
-            stack, labels, duration_ns = query = self._queries.popleft()
+            operation, stack, labels, duration_ns = query = self._queries.popleft()
             call = labels.call
             if call and not (is_last or call.has_ended) and now_ns() - call.start_ns < _NAMING_NS:
                 self._queries.append(query)
             else:
-                add_sample(queries, (stack, labels._replace(span=NO_SPAN).pairs), 1, duration_ns)
-        return {**totals.take(), schemas.QUERIES: queries}
+                schema, samples = operation_samples(operation, stack, [duration_ns])
+                pairs = labels._replace(span=NO_SPAN).pairs
+                add_samples(
+                    profiles.setdefault(schema, {}), {(stack, pairs): values for stack, values in samples.items()}
+                )
+        return profiles
 
     def cached_stack(self, innermost: FrameType | None) -> Stack:
         """Return the stack from a frame of the calling thread outwards."""

@@ -6,6 +6,7 @@ import sys
 from functools import wraps
 from typing import Any
 
+from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
 
@@ -19,6 +20,8 @@ def _hook_protocol(profiler: ProcessProfiler, module: Any) -> None:
     @wraps(handle)
     async def handle_request(handler: Any, request: Any, *arguments: Any, **keywords: Any) -> Any:
         running = RunningRequest(profiler, request.method)
+        if header := request.headers.get("X-Request-Start"):
+            count_request_wait(profiler, header)
         try:
             return await handle(handler, request, *arguments, **keywords)
         except GeneratorExit:

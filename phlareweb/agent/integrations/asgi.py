@@ -7,7 +7,9 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any
 
+from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import (
+    EVENT_STREAM_TYPES,
     INVALID_RESPONSE,
     RunningRequest,
     is_event_stream,
@@ -26,6 +28,7 @@ _BODY_MESSAGES = (
 _DISCONNECT_MESSAGES = ("http.disconnect", "websocket.disconnect")
 #: The close code of a WebSocket that corresponds to status 500.
 _INTERNAL_ERROR = 1011
+_EVENT_STREAM_TYPES = tuple(name.encode() for name in EVENT_STREAM_TYPES)
 
 
 def asgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
@@ -36,53 +39,63 @@ def asgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
         kind = scope.get("type")
         if kind not in ("http", "websocket") or ((outer := running_request()) and outer.continues_in(scope)):
             return await original(application, scope, receive, send)
-        request, has_client_left = RunningRequest(profiler, scope.get("method", "GET"), scope), False
+        request = _AsgiRequest(profiler, scope.get("method", "GET"), scope)
+        request.server_receive, request.server_send, request.has_client_left = receive, send, False
         if kind == "websocket":
             request.mark_as_stream()
-
-        async def observed_receive() -> Any:
-            nonlocal has_client_left
-            message = await receive()
-            has_client_left = has_client_left or message.get("type") in _DISCONNECT_MESSAGES
-            return message
-
-        async def observed_send(message: Any) -> None:
-            nonlocal has_client_left
-            if not (is_body := message.get("type") in _BODY_MESSAGES):
-                _note_message(request, message)
-            try:
-                await send(message)
-            except OSError:  # how a server reports a closed connection
-                has_client_left = True
-                raise
-            if is_body and not message.get("more_body"):
-                request.end()
-
+        if type(headers := scope.get("headers")) is list and not outer:
+            for header in headers:
+                if header[0] == b"x-request-start":
+                    count_request_wait(profiler, header[1])
+                    break
         try:
-            result = await original(application, scope, observed_receive, observed_send)
-            if not (request.call.has_ended or has_client_left or (kind == "websocket" and request.has_status)):
-                request.call.fail(INVALID_RESPONSE)
-            return result
+            result = await original(application, scope, request.receive, request.send)
         except BaseException as error:
-            if not _is_caused_by_client(sole_error(error), has_client_left, send):
+            if not _is_caused_by_client(sole_error(error), request.has_client_left, send):
                 request.fail(error)
-            raise
-        finally:
             request.end()
+            raise
+        if not request.call.has_ended:
+            if not (request.has_client_left or (kind == "websocket" and request.has_status)):
+                request.call.fail(INVALID_RESPONSE)
+            request.end()
+        return result
 
     return serve
 
 
-def _note_message(request: RunningRequest, message: Any) -> None:
-    """Note a message that starts a response, or that accepts, uses or closes a WebSocket."""
-    request.has_status = True
-    if isinstance(status := message.get("status"), int):
-        if status >= 500:
-            request.fail_with_status(status)
-        if is_event_stream(message.get("headers")):
-            request.mark_as_stream()
-    elif message.get("code") == _INTERNAL_ERROR:
-        request.call.fail(f"WebSocket {_INTERNAL_ERROR}")
+class _AsgiRequest(RunningRequest):
+    """Observes the messages between the server and the application."""
+
+    __slots__ = ("has_client_left", "server_receive", "server_send")
+
+    has_client_left: bool
+    server_receive: Any
+    server_send: Any
+
+    async def receive(self) -> Any:
+        message = await self.server_receive()
+        if message.get("type") in _DISCONNECT_MESSAGES:
+            self.has_client_left = True
+        return message
+
+    async def send(self, message: Any) -> None:
+        if not (is_body := message.get("type") in _BODY_MESSAGES):
+            self.has_status = True
+            if isinstance(status := message.get("status"), int):
+                if status >= 500:
+                    self.fail_with_status(status)
+                if is_event_stream(message.get("headers"), _EVENT_STREAM_TYPES):
+                    self.mark_as_stream()
+            elif message.get("code") == _INTERNAL_ERROR:
+                self.call.fail(f"WebSocket {_INTERNAL_ERROR}")
+        try:
+            await self.server_send(message)
+        except OSError:  # how a server reports a closed connection
+            self.has_client_left = True
+            raise
+        if is_body and not message.get("more_body"):
+            self.end()
 
 
 def _is_caused_by_client(error: BaseException, has_client_left: bool, send: Any) -> bool:

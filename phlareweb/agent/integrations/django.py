@@ -80,7 +80,7 @@ def _finish(running: RunningRequest, response: Any) -> None:
 
 
 def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
-    signals.got_request_exception.connect(note_handled_error)
+    signals.got_request_exception.connect(note_handled_error, weak=False)
 
 
 def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:

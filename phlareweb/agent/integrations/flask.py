@@ -48,7 +48,7 @@ def _noting_error(original: Callable[..., Any]) -> Callable[..., Any]:
 def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
     """Flask-RESTful and Flask-RESTX replace the application's exception handlers, but send this signal."""
     if vars(signals).get("signals_available", True):  # optional before Flask 2.3, in which `getattr` would warn
-        signals.got_request_exception.connect(note_handled_error)
+        signals.got_request_exception.connect(note_handled_error, weak=False)  # a weak one needs cleanup at exit
 
 
 def _hook_dispatcher(profiler: ProcessProfiler, module: Any) -> None:

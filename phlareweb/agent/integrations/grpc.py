@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any
 
-from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.calls import Call, running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
@@ -27,16 +26,21 @@ _HANDLER_KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream"
 _MISSED_DEADLINE = "gRPC DEADLINE_EXCEEDED"
 _MAX_TRANSIT_SECONDS = 0.25
 
-#: The partial hides the clock from freezegun.
-_unix_seconds = partial(time.time)
+
+def _number_of(code: Any) -> Any:
+    return code.value[0] if type(getattr(code, "value", None)) is tuple else code
+
+
+def is_server_error(code: Any) -> bool:
+    """Return whether a status, as a ``StatusCode`` or a number, corresponds to 5xx."""
+    return isinstance(number := _number_of(code), int) and number in _SERVER_ERRORS
 
 
 def _record_outcome(call: Call, code: Any, error: BaseException | None) -> None:
     """``code`` is the status that the handler set, if any. It takes precedence, because ``abort`` always raises."""
-    number = code.value[0] if type(getattr(code, "value", None)) is tuple else code
-    if isinstance(number, int) and number in _SERVER_ERRORS:
-        call.fail(f"gRPC {_SERVER_ERRORS[number]}")
-    elif not number and isinstance(error, Exception):
+    if is_server_error(code):
+        call.fail(f"gRPC {_SERVER_ERRORS[_number_of(code)]}")
+    elif not _number_of(code) and isinstance(error, Exception):
         call.fail(error)
 
 
@@ -71,14 +75,14 @@ def _hook_threaded_server(profiler: ProcessProfiler, module: Any) -> None:
     def measuring(original: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(original)
         def respond(event: Any, state: Any, *arguments: Any) -> Any:
-            details, start = event.call_details, _unix_seconds()
+            details, start = event.call_details, unix_seconds()
             labels = getattr(state, "phlare_labels", None) or (("route", details.method.decode(errors="replace")),)
             call = profiler.begin_call(labels)
             try:
                 return original(event, state, *arguments)
             finally:
                 _record_outcome(call, state.code or getattr(state, "phlare_abort_code", None), None)
-                end = _unix_seconds()
+                end = unix_seconds()
                 if has_missed_deadline(details.deadline - end, end - start, state.client is cancelled):
                     call.fail(_MISSED_DEADLINE)
                 call.end()
@@ -99,14 +103,14 @@ class _HandlerScope:
         self._profiler, self._labels, self._context = profiler, labels, context
 
     def __enter__(self) -> None:
-        self._call, self._start = self._profiler.begin_call(self._labels), _unix_seconds()
+        self._call, self._start = self._profiler.begin_call(self._labels), unix_seconds()
 
     def __exit__(self, *error: Any) -> None:
         # The context of a synchronous handler does not reveal its status.
         _record_outcome(self._call, self._context.code() if hasattr(self._context, "code") else None, error[1])
         is_cancelled = error[1] is not None and not isinstance(error[1], Exception)
         remaining = self._context.time_remaining()
-        if remaining is not None and has_missed_deadline(remaining, _unix_seconds() - self._start, is_cancelled):
+        if remaining is not None and has_missed_deadline(remaining, unix_seconds() - self._start, is_cancelled):
             self._call.fail(_MISSED_DEADLINE)
         self._call.end()
 

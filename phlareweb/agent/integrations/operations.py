@@ -13,6 +13,9 @@ from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import Operation
 
+#: These modules call a driver on behalf of their own caller.
+_WRAPPERS = ("ddtrace.", "newrelic.", "opentelemetry.", "sentry_sdk.", "wrapt.", "psycopg2.extras")
+
 
 class Invocation(NamedTuple):
     """A method call that has just ended."""
@@ -38,27 +41,35 @@ class OperationTimer:
     """Wraps methods. If one of them calls another, only the outer one counts."""
 
     def __init__(
-        self, profiler: ProcessProfiler, is_timing: ContextVar[bool], ignored_callers: tuple[str, ...] = ()
+        self,
+        profiler: ProcessProfiler,
+        is_timing: ContextVar[bool] | None = None,
+        ignored_callers: tuple[str, ...] = (),
     ) -> None:
-        """``ignored_callers`` are prefixes of module names."""
-        self.profiler, self._is_timing, self._ignored_callers = profiler, is_timing, ignored_callers
+        """``is_timing`` is None if the methods never call each other. ``ignored_callers`` are prefixes of modules."""
+        self._profiler, self._is_timing, self._ignored_callers = profiler, is_timing, ignored_callers
+        self._set_timing: Callable[[bool], object] = bool if is_timing is None else is_timing.set
 
     def is_ignored(self) -> bool:
         """Return whether the hook that calls this method must not count."""
-        if self._is_timing.get():
+        if self._is_timing is not None and self._is_timing.get():
             return True
         caller = sys._getframe(1).f_back if self._ignored_callers else None
-        return caller is not None and str(caller.f_globals.get("__name__")).startswith(self._ignored_callers)
+        while caller is not None:
+            if not (module := str(caller.f_globals.get("__name__"))).startswith(_WRAPPERS):
+                return module.startswith(self._ignored_callers)
+            caller = caller.f_back
+        return False
 
     def wrap(self, owner: Any, name: str, classify: Classifier) -> None:
         """Time a method of a class."""
-        original, profiler, is_timing = getattr(owner, name), self.profiler, self._is_timing
+        original, profiler, set_timing = getattr(owner, name), self._profiler, self._set_timing
 
         @wraps(original)
         def timed(*arguments: Any, **keywords: Any) -> Any:
             if self.is_ignored():
                 return original(*arguments, **keywords)
-            is_timing.set(True)
+            set_timing(True)
             result, start_ns = None, now_ns()
             try:
                 return (result := original(*arguments, **keywords))
@@ -66,7 +77,7 @@ class OperationTimer:
                 result = _RAISED
                 raise
             finally:
-                is_timing.set(False)
+                set_timing(False)
                 if counted := _classified(classify, start_ns, arguments, keywords, result):
                     profiler.count_query(*counted)
 
@@ -74,13 +85,17 @@ class OperationTimer:
 
     def wrap_async(self, owner: Any, name: str, classify: Classifier) -> None:
         """Time a coroutine method of a class."""
-        original, profiler, is_timing = getattr(owner, name), self.profiler, self._is_timing
+        setattr(owner, name, self.timed_async(getattr(owner, name), classify))
+
+    def timed_async(self, original: Callable[..., Any], classify: Classifier) -> Callable[..., Any]:
+        """Return a coroutine function that times ``original``."""
+        profiler, set_timing = self._profiler, self._set_timing
 
         @wraps(original)
         async def timed(*arguments: Any, **keywords: Any) -> Any:
             if self.is_ignored():
                 return await original(*arguments, **keywords)
-            is_timing.set(True)
+            set_timing(True)
             result, start_ns = None, now_ns()
             try:
                 return (result := await original(*arguments, **keywords))
@@ -88,11 +103,11 @@ class OperationTimer:
                 result = _RAISED
                 raise
             finally:
-                is_timing.set(False)
+                set_timing(False)
                 if counted := _classified(classify, start_ns, arguments, keywords, result):
                     profiler.count_query(*counted)
 
-        setattr(owner, name, timed)
+        return timed
 
 
 #: Stands for the exception. In a variable of the wrapper, the exception and its traceback would form a cycle.

@@ -21,8 +21,7 @@ from phlareweb.agent.queries import awaiting
 def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, signals: Any) -> None:
     def count_query(execute: Callable[..., Any], sql: Any, parameters: Any, many: Any, context: Any) -> Any:
         statement = None if statements is None else statements.get(sql, context["connection"].vendor)
-        if has_hooked_driver := "psycopg" in sys.modules:  # setting the variable costs as much as counting
-            in_query.set(True)
+        in_query.set(True)
         start_ns = now_ns()
         try:
             return execute(sql, parameters, many, context)
@@ -30,8 +29,7 @@ def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, s
             statement = None if statements is None else statements.get(sql, context["connection"].vendor, True)
             raise
         finally:
-            if has_hooked_driver:
-                in_query.set(False)
+            in_query.set(False)
             try:
                 profiler.count_query(start_ns, statement)
             except Exception as error:

@@ -8,23 +8,26 @@ from functools import partial
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.integrations import (
     aiohttp,
+    clients,
     django,
     drivers,
     executors,
     flask,
     graphql,
     grpc,
+    grpc_clients,
     jobs,
     orms,
     servers,
     starlette,
     templates,
 )
+from phlareweb.agent.integrations.destinations import Destinations
 from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 
 #: Features that only recent versions have. Nothing is missed without them.
-_OPTIONAL_MODULES = ("gunicorn.workers.gasgi",)
+_OPTIONAL_MODULES = ("gunicorn.workers.gasgi", "redis.asyncio.client", "redis.asyncio.cluster", "redis.cluster")
 
 
 def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> None:
@@ -41,3 +44,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
         register(integration.HOOKS, statements)
+    if config.outgoing:
+        destinations = Destinations()
+        for integration in (clients, grpc_clients):
+            register(integration.HOOKS, destinations)

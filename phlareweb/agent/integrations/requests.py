@@ -23,7 +23,7 @@ _OTHER_METHOD = (NO_ROUTE, ("method", "OTHER"))
 INVALID_RESPONSE = "invalid response"
 
 #: The content types of responses that last until the client leaves.
-_EVENT_STREAM_TYPES = ("text/event-stream", "multipart/x-mixed-replace")
+EVENT_STREAM_TYPES = ("text/event-stream", "multipart/x-mixed-replace")
 #: The exceptions with which frameworks, servers and WebSocket libraries report that the client has left.
 _DISCONNECTS = frozenset(
     {
@@ -71,8 +71,8 @@ class RunningRequest:
     def set_route(self, pattern: object, more: LabelPairs = ()) -> None:
         """Name the request after the pattern that matched it."""
         self.is_routed = True
-        labels = (("route", self.prefix + str(pattern)), self._method, *more)
-        self.call.rename((*labels, STREAM) if self.is_stream else labels)
+        labels = ("route", self.prefix + str(pattern)), self._method
+        self.call.rename((*labels, *more, STREAM) if self.is_stream else labels + more)
 
     def mark_as_stream(self) -> None:
         """Label the request as an event stream or a WebSocket."""
@@ -154,22 +154,19 @@ def _target_of(scope: Any) -> tuple[object, object]:
     return scope.get("method"), str(scope.get("path")).encode(errors="replace")
 
 
-def is_event_stream(headers: Any) -> bool:
-    """Return whether response headers, as pairs of text or of bytes, announce an event stream.
+def is_event_stream(headers: Any, types: tuple[Any, ...] = EVENT_STREAM_TYPES) -> bool:
+    """Return whether response headers announce an event stream. ``types`` are text or bytes, like the headers.
 
-    Only a list or tuple is read, because reading would consume an iterator.
+    Only a list is read, because reading would consume an iterator. This runs for most requests, and no other header
+    has such a value, so names are not compared.
     """
     try:
-        for name, value in headers if type(headers) in (list, tuple) else ():
-            if len(name) == len("content-type") and _text(name).lower() == "content-type":
-                return _text(value).startswith(_EVENT_STREAM_TYPES)
-    except (TypeError, ValueError):  # the server reports invalid headers itself
+        for _, value in headers if type(headers) is list else ():
+            if value.startswith(types):
+                return True
+    except (AttributeError, TypeError, ValueError):  # the server reports invalid headers itself
         pass
     return False
-
-
-def _text(value: Any) -> str:
-    return value if isinstance(value, str) else str(value, "latin-1")
 
 
 def running_request() -> RunningRequest | None:

@@ -157,7 +157,7 @@ class StatementCache:
 
 
 def _text_of(query: Any) -> str:
-    """Return the text of any query that psycopg accepts, without reading the values that are composed into it."""
+    """Return the text of any query that a driver accepts, without reading the values that are composed into it."""
     if isinstance(query, str):
         return str.__str__(query)
     if isinstance(query, bytes):
@@ -165,6 +165,8 @@ def _text_of(query: Any) -> str:
     match type(query).__name__:
         case "Composed":
             return "".join(map(_text_of, query))
+        case "Identifier" if hasattr(query, "strings"):  # psycopg2 would need a connection
+            return ".".join('"{}"'.format(name.replace('"', '""')) for name in query.strings)
         case "SQL" | "Identifier":
             return query.as_string(None)
         case "Template":

@@ -3,6 +3,7 @@
 #include "cpu.h"
 #include "crowding.h"
 #include "definitions.h"
+#include "drivers.h"
 #include "exceptions.h"
 #include "exits.h"
 #include "locks.h"
@@ -308,6 +309,13 @@ FUNCTION(hook_locks) {
     return PyBool_FromLong(hook_locks(lock, rlock, ignored, site));
 }
 
+FUNCTION(observe_queries) {
+    PyObject *type, *observer, *variable;
+    const char *name;
+    if (!PyArg_ParseTuple(arguments, "O!sOO", &PyType_Type, &type, &name, &observer, &variable)) return NULL;
+    return PyBool_FromLong(observe_queries(type, name, observer, variable));
+}
+
 FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
 
 FUNCTION(hook_numpy) {
@@ -365,6 +373,7 @@ static PyMethodDef methods[] = {
     METHOD(send_exit_status, METH_VARARGS),
     METHOD(yield_signal, METH_O),
     METHOD(hook_locks, METH_VARARGS),
+    METHOD(observe_queries, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),
     METHOD(hook_numpy, METH_O),
     METHOD(on_collection, METH_VARARGS),

@@ -39,6 +39,7 @@ class ProfileReceiver(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _PushHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.samples: list[ReceivedSample] = []
+        self.texts: set[str] = set()  #: every string of every profile, and the values of series labels
         self.max_body_bytes = sys.maxsize  #: a larger request gets 413, as from a proxy
 
     def phlare_run(self, *options: str) -> list[str]:
@@ -82,6 +83,10 @@ class _PushHandler(BaseHTTPRequestHandler):
             self.send_error(413)
             return
         request = push_pb2.PushRequest.FromString(_plain(body))
+        for series in request.series:
+            self.server.texts.update(label.value for label in series.labels)
+            for raw in series.samples:
+                self.server.texts.update(profile_pb2.Profile.FromString(_plain(raw.raw_profile)).string_table)
         self.server.samples += [
             sample
             for series in request.series

@@ -227,10 +227,29 @@ def test_a_failed_statement_is_cut_at_its_first_value(receiver: ProfileReceiver)
     assert by_leaf(receiver, "queries") == {"SELECT ? ...": 2}
 
 
+def test_sqlite_is_counted_through_its_own_types_and_a_tight_loop_loses_no_events(receiver: ProfileReceiver) -> None:
+    loops = 400_000
+
+    done = receiver.profile([sys.executable, "integrated.py", "embedded_database", str(loops)], "--sql")
+    wait_for_total(receiver, "queries", loops - 100)
+
+    statements = by_leaf(receiver, "queries")
+    assert statements.pop("SELECT ?") == pytest.approx(loops, abs=100)
+    assert statements == {
+        "CREATE TABLE t (a)": 1,
+        "INSERT INTO t VALUES (?)": 2,
+        "SELECT a FROM t WHERE a = ?": 1,
+        "SELECT a FROM t WHERE a = ...": 1,
+        "?": 1,
+        "DELETE FROM u WHERE a = ...": 1,
+    }
+    assert "dropped" not in done.stderr
+
+
 @pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
 def test_a_query_counts_once_whether_an_orm_or_the_program_calls_the_driver(receiver: ProfileReceiver) -> None:
-    statements = {"SELECT ? AS direct": 4, "SELECT ? AS asyncpg": 3, "SELECT ? AS orm": 4}
-    statements["SELECT missing WHERE a = ..."] = 1
+    statements = {"SELECT ? AS direct": 4, "SELECT ? AS asyncpg": 3, "SELECT ? AS psycopg2": 3}
+    statements |= {"SELECT ? AS orm": 5, "SELECT missing WHERE a = ...": 1}
 
     with postgresql.running() as databases:
         receiver.profile([sys.executable, "integrated.py", "drivers", databases.direct], "--sql")

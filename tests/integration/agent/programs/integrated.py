@@ -6,7 +6,7 @@ import logging
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from wsgiref.util import FileWrapper, setup_testing_defaults
 
@@ -366,9 +366,35 @@ def unescaped_values():
         other.exec_driver_sql(text.format("sqlalchemy"))
 
 
+def embedded_database(count):
+    import sqlite3
+
+    import pymysql
+
+    class Subclass(sqlite3.Cursor):
+        pass
+
+    connection = sqlite3.connect(":memory:")
+    assert (type(connection), type(connection.cursor())) == (sqlite3.Connection, sqlite3.Cursor)
+    connection.executescript("CREATE TABLE t (a)")
+    connection.cursor(Subclass).executemany("INSERT INTO t VALUES (?)", [["private"]])
+    connection.executemany("INSERT INTO t VALUES (?)", [[1], [2]])
+    assert connection.execute("SELECT a FROM t WHERE a = 'private'").fetchall() == [("private",)]
+    with suppress(sqlite3.OperationalError):
+        connection.execute("SELECT a FROM t WHERE a = private")
+    with suppress(TypeError):
+        connection.cursor().execute()
+    with suppress(pymysql.Error):  # it has not connected
+        pymysql.connect(defer_connect=True).cursor().executemany("DELETE FROM u WHERE a = %s", [[1], [2]])
+    for _ in range(int(count)):
+        connection.execute("SELECT 1")
+
+
 def drivers(url):
     import asyncpg
     import psycopg
+    import psycopg2.extras
+    import psycopg2.sql
     import sqlalchemy
     from django.conf import settings
     from django.db import connections
@@ -383,12 +409,19 @@ def drivers(url):
         with suppress(psycopg.Error):
             connection.execute("SELECT missing WHERE a = private")
 
+    with closing(psycopg2.connect(url)) as connection:
+        connection.cursor().execute("SELECT %s AS psycopg2", ["private"])
+        connection.cursor().executemany("SELECT %s AS psycopg2", [[1], [2]])
+        query = psycopg2.sql.SQL("SELECT {} AS psycopg2").format(psycopg2.sql.Literal("private"))
+        connection.cursor(cursor_factory=psycopg2.extras.DictCursor).execute(query)
+
     parts = sqlalchemy.make_url(url)
     database = {"NAME": parts.database, "USER": parts.username, "HOST": parts.host, "PORT": parts.port}
     settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}})
     connections["default"].cursor().execute("SELECT 1 AS orm")
-    with sqlalchemy.create_engine(parts.set(drivername="postgresql+psycopg")).connect() as connection:
-        connection.exec_driver_sql("SELECT 1 AS orm")
+    for driver in ("psycopg", "psycopg2"):
+        with sqlalchemy.create_engine(parts.set(drivername=f"postgresql+{driver}")).connect() as connection:
+            connection.exec_driver_sql("SELECT 1 AS orm")
 
     async def main():
         async with await psycopg.AsyncConnection.connect(url) as connection:

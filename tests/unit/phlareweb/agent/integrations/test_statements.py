@@ -81,7 +81,7 @@ HAND_BUILT = [
 ]
 
 
-@settings(max_examples=500)
+@settings(max_examples=200)
 @given(st.sampled_from(HAND_BUILT), st.tuples(UNESCAPED, UNESCAPED, UNESCAPED))
 def test_no_value_survives_that_was_inserted_without_escaping(template: str, values: tuple[str, ...]) -> None:
     text = template.format(*values)

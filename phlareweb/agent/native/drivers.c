@@ -1,0 +1,84 @@
+/* Times the `execute` methods of compiled database drivers. Their types are immutable, and stay as they are: only the
+ * C function behind a method is replaced. Everything here runs with the GIL.
+ */
+#include "drivers.h"
+
+#include "interpreter.h"
+#include "log.h"
+
+/* SQLite can run a query in less time than counting it takes. Beyond this many per second, one query in STRIDE stands
+ * for all of them. The stride is prime, so that it does not fall into step with a loop. */
+enum { MAX_EXACT_PER_SECOND = 10000, STRIDE = 61 };
+
+/* Fits every calling convention: unused arguments are passed on untouched. */
+typedef PyObject *(*method)(PyObject *, void *, void *, void *);
+
+static struct hook { method original; int flags; PyObject *observer; } hooks[7];
+static size_t hook_count;
+/* A context variable that is True while an ORM counts the query. */
+static PyObject *counted_variable;
+
+static int weight_at(int64_t now_ns) {
+    static int64_t second_ns;
+    static unsigned seen, skipped;
+    if (now_ns - second_ns >= 1000 * MILLISECOND) second_ns = now_ns, seen = 0;
+    if (++seen <= MAX_EXACT_PER_SECOND) return 1;
+    return ++skipped % STRIDE ? 0 : STRIDE;
+}
+
+static PyObject *first_argument(int flags, void *a, void *b) {
+    if (flags & METH_O) return a;
+    if (flags & METH_FASTCALL) return (Py_ssize_t)b > 0 ? *(PyObject **)a : Py_None;
+    return flags & METH_VARARGS && PyTuple_Size(a) > 0 ? PyTuple_GetItem(a, 0) : Py_None;
+}
+
+static bool is_counted_by_orm(void) {
+    PyObject *value = NULL;
+    python.get_variable(counted_variable, NULL, &value);
+    Py_XDECREF(value);
+    return value == Py_True;
+}
+
+static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, void *b, void *c) {
+    if (!is_recording || !is_in_profiled_interpreter() || is_counted_by_orm()) return hook->original(cursor, a, b, c);
+    int64_t start_ns = read_clock(CLOCK_MONOTONIC);
+    int weight = weight_at(start_ns);
+    PyObject *result = hook->original(cursor, a, b, c), *type, *error, *traceback;
+    long long duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
+    if (!weight) return result;
+    PyErr_Fetch(&type, &error, &traceback);
+    PyObject *none = PyObject_CallFunction(hook->observer, "OLiO", first_argument(hook->flags, a, b), duration_ns,
+                                           weight, result ? Py_False : Py_True);
+    Py_XDECREF(none);
+    if (none || ignore_error()) {
+        PyErr_Restore(type, error, traceback);
+        return result;
+    }
+    /* A signal handler of the program has raised while the observer ran. */
+    Py_XDECREF(result);
+    Py_XDECREF(type);
+    Py_XDECREF(error);
+    Py_XDECREF(traceback);
+    return NULL;
+}
+
+#define HOOK(index)                                                                \
+    static PyObject *execute_##index(PyObject *cursor, void *a, void *b, void *c) { \
+        return execute(&hooks[index], cursor, a, b, c);                            \
+    }
+HOOK(0) HOOK(1) HOOK(2) HOOK(3) HOOK(4) HOOK(5) HOOK(6)
+static const method replacements[] = {execute_0, execute_1, execute_2, execute_3, execute_4, execute_5, execute_6};
+
+bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObject *variable) {
+    if (!is_recording) return true; /* the fallback runs instead */
+    if (!counted_variable) counted_variable = Py_NewRef(variable);
+    PyMethodDef *entry = PyType_GetSlot((PyTypeObject *)type, Py_tp_methods);
+    while (entry && entry->ml_name && strcmp(entry->ml_name, name) != 0) entry++;
+    if (!entry || !entry->ml_name) return false;
+    for (size_t index = 0; index < hook_count; index++) /* a module that is imported again has the same table */
+        if ((void (*)(void))entry->ml_meth == (void (*)(void))replacements[index]) return true;
+    if (hook_count == sizeof hooks / sizeof *hooks) return false;
+    struct hook *hook = &hooks[hook_count];
+    *hook = (struct hook){NULL, entry->ml_flags, Py_NewRef(observer)};
+    return replace_method(type, name, replacements[hook_count++], &hook->original);
+}

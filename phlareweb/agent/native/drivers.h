@@ -1,0 +1,5 @@
+#pragma once
+
+#include "system.h"
+
+bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObject *variable);
