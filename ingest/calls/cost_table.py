@@ -41,8 +41,10 @@ def with_zeros(counted: CountedCalls) -> CountedCalls:
     A profiler that times calls also counts their operations, but it sends no profile whose total is zero.
     """
     sent = {measure for line in counted.series for measure in line.totals.measures}
-    exact = (measure for measure in sent - {Measure.CPU} if not MEASURE_TABLE[measure].base_type)
-    zeros = {measure: np.zeros(counted.steps) for measure in exact}
+    exact = {measure: MEASURE_TABLE[measure] for measure in sent - {Measure.CPU}}
+    zeros = {
+        measure: np.zeros(counted.steps) for measure, info in exact.items() if not (info.base_type or info.is_optional)
+    }
     series = (
         replace(line, totals=replace(line.totals, measures={**zeros, **line.totals.measures}))
         if Measure.DURATION in line.totals.measures

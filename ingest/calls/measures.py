@@ -16,8 +16,11 @@ class Measure(StrEnum):
     FAILURES = "failures"
     CPU = "cpu"
     QUERIES = "queries"
+    OUTGOING_CALLS = "outgoing_calls"
     DURATION = "duration"
     SQL_TIME = "sql_time"
+    OUTGOING_TIME = "outgoing_time"
+    QUEUE_TIME = "queue_time"
 
 
 class MeasureKind(Enum):
@@ -28,6 +31,7 @@ class MeasureKind(Enum):
     WAIT = auto()  #: an exactly timed part of the duration
     DURATION = auto()
     CPU = auto()
+    DELAY = auto()  #: a time before the call, which no line of it causes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +53,8 @@ class MeasureInfo:
     backlog_type: ProfileType | None = None
     counted_by: Measure | None = None  #: for a wait, the number of its operations
     is_nullable: bool = True  #: False if the JSON of a comparison has 0 for an unknown mean
+    #: Whether a profiler may not measure it. It is then unknown, and not 0, for a release that has none of it.
+    is_optional: bool = False
 
 
 MEASURE_TABLE: Final = {
@@ -87,6 +93,18 @@ MEASURE_TABLE: Final = {
         suffix=" queries",
         is_nullable=False,
     ),
+    Measure.OUTGOING_CALLS: MeasureInfo(
+        kind=MeasureKind.COUNT,
+        profile_type=call_types.OUTGOING_CALLS,
+        backlog_type=call_types.BACKLOG_REQUESTS,
+        title="Outgoing calls per call",
+        figure="outgoing",
+        json_name="outgoing_calls",
+        change_json_name="outgoing_call_change",
+        phrase="makes {mean} outgoing call{s}",
+        suffix=" outgoing",
+        is_optional=True,
+    ),
     Measure.DURATION: MeasureInfo(
         kind=MeasureKind.DURATION,
         profile_type=call_types.CALL_DURATION,
@@ -109,6 +127,30 @@ MEASURE_TABLE: Final = {
         phrase="spends {mean} in SQL",
         suffix=" SQL",
         is_nullable=False,
+    ),
+    Measure.OUTGOING_TIME: MeasureInfo(
+        kind=MeasureKind.WAIT,
+        profile_type=call_types.OUTGOING_DURATION,
+        backlog_type=call_types.BACKLOG_OUTGOING,
+        counted_by=Measure.OUTGOING_CALLS,
+        title="Time in outgoing calls per call",
+        figure="outgoing_time",
+        json_name="outgoing_ns",
+        change_json_name="outgoing_time_change",
+        phrase="spends {mean} in outgoing calls",
+        suffix=" in outgoing calls",
+        is_optional=True,
+    ),
+    Measure.QUEUE_TIME: MeasureInfo(
+        kind=MeasureKind.DELAY,
+        profile_type=call_types.QUEUE_TIME,
+        base_type=call_types.QUEUED_CALLS,
+        title="Mean time in the queue",
+        figure="queue",
+        json_name="queue_ns",
+        change_json_name="queue_time_change",
+        phrase="waits {mean} in its queue",
+        suffix=" in the queue",
     ),
 }
 

@@ -21,7 +21,16 @@ from ingest.calls.pairing import Line, Pairing, only
 from ingest.calls.series import CallSource, CountedCalls
 from ingest.calls.steps import LONG_RANGE_MS, aligned_totals, of_types, totals_by_type
 from ingest.calls.summaries import CallGroup, Summaries, summaries_of, summary_types
-from ingest.profiles.call_types import BACKLOG_WALL, BUCKET_CALLS, BUCKET_DURATION, CALL_DURATION, CALLS, WALL_TIME
+from ingest.profiles.call_types import (
+    BACKLOG_ERRORS,
+    BACKLOG_WALL,
+    BUCKET_CALLS,
+    BUCKET_DURATION,
+    CALL_DURATION,
+    CALLS,
+    OUTGOING_ERRORS,
+    WALL_TIME,
+)
 from ingest.profiles.calls import (
     CALL_LABELS,
     HANDLER_LABELS,
@@ -52,7 +61,7 @@ _MAX_CELLS: Final = 5_000_000
 #: A counter is not used this close to the end of a range, where it may be ahead of the profiles still being recorded.
 _DELIVERY_MS: Final = 30 * MS_PER_SECOND
 _BUCKETS: Final = (BUCKET_CALLS, BUCKET_DURATION)
-_BACKLOG_TYPES: Final = {WALL_TIME: BACKLOG_WALL} | {
+_BACKLOG_TYPES: Final = {WALL_TIME: BACKLOG_WALL, OUTGOING_ERRORS: BACKLOG_ERRORS} | {
     info.profile_type: info.backlog_type for info in MEASURE_TABLE.values()
 }
 

@@ -50,11 +50,18 @@ def summaries_of(
         summed = sums[profile_type] = Counter()
         for group, step, total in zip(cells.group.tolist(), cells.step.tolist(), cells.total.tolist(), strict=True):
             summed[groups[group], step] += total
+    optional = (MEASURE_TABLE[measure] for measure in measures if MEASURE_TABLE[measure].is_optional)
+    senders = {
+        info.profile_type: {group.values for group, _ in (*sums[info.profile_type], *sums[info.backlog_type])}
+        for info in optional
+    }
     summaries: Summaries = {}
     for key, calls in sums[CALLS].items():
         measured = {}
         for measure in measures:
             info = MEASURE_TABLE[measure]
+            if info.is_optional and key[0].values not in senders[info.profile_type]:
+                continue
             base = sums[info.base_type][key] if info.base_type else calls * bool(sums[CALL_DURATION][key])
             measured[measure] = MeasuredTotal(sums[info.profile_type][key] + sums[info.backlog_type][key], base)
         summaries[key] = CallSummary(calls, measured, histograms.get(key, DurationHistogram()))

@@ -27,12 +27,22 @@ SAMPLED_CPU: Final = ProfileType("call_samples", "cpu", "nanoseconds", "", "")
 SAMPLED_CALLS: Final = ProfileType("call_samples", "calls", "count", "", "")
 QUERIES: Final = ProfileType("sql", "queries", "count", "", "")
 QUERY_DURATION: Final = ProfileType("sql", "duration", "nanoseconds", "", "")
+#: Calls to other services. The leaf frame names the destination.
+OUTGOING_CALLS: Final = ProfileType("outgoing", "requests", "count", "", "")
+OUTGOING_DURATION: Final = ProfileType("outgoing", "duration", "nanoseconds", "", "")
+OUTGOING_ERRORS: Final = ProfileType("outgoing", "errors", "count", "", "")
+#: The calls whose time in a queue is known, and that time.
+QUEUED_CALLS: Final = ProfileType("call_queue", "queued", "count", "", "")
+QUEUE_TIME: Final = ProfileType("call_queue", "wait", "nanoseconds", "", "")
 #: Samples of long calls are sent at once, with ``call_state="running"``. When the call ends, they are sent again as
 #: these types. The cost of the finished calls is therefore the usual type without that label, plus its backlog.
 BACKLOG_WALL: Final = ProfileType("call_backlog", "backlog_wall", "nanoseconds", "", "")
 BACKLOG_CPU: Final = ProfileType("call_backlog", "backlog_cpu", "nanoseconds", "", "")
 BACKLOG_QUERIES: Final = ProfileType("call_backlog", "backlog_queries", "count", "", "")
 BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "", "")
+BACKLOG_REQUESTS: Final = ProfileType("call_backlog", "backlog_requests", "count", "", "")
+BACKLOG_OUTGOING: Final = ProfileType("call_backlog", "backlog_outgoing", "nanoseconds", "", "")
+BACKLOG_ERRORS: Final = ProfileType("call_backlog", "backlog_errors", "count", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
 #: What the wall samples of calls were waiting for, see :mod:`ingest.service_stats.wait_reasons`.
@@ -46,6 +56,8 @@ MAIN_COUNTS: Final = (
     FAILURES,
     SAMPLED_WALL,
     QUERIES,
+    OUTGOING_CALLS,
+    QUEUE_TIME,
     BACKLOG_WALL,
     STALL_TIME,
     RUNNING_CALLS,

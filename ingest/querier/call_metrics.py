@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, Protocol
 
-from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, CALLS, FAILURES
+from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, CALLS, FAILURES, QUEUE_TIME, QUEUED_CALLS
 from ingest.profiles.calls import LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -26,6 +26,7 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 DURATION: Final = "profile_call_duration_seconds"
 FAILURE_RATIO: Final = "profile_call_failure_ratio"
+QUEUE_WAIT: Final = "profile_call_queue_seconds"
 FINISHED: Final = "profile_finished_calls"
 RUNNING: Final = "profile_running_calls"
 STUCK: Final = "profile_stuck_calls"
@@ -33,6 +34,7 @@ PROCESS_DEATHS: Final = "profile_process_deaths"
 CALL_METRICS: Final[Mapping[str, str]] = {
     DURATION: "The quantiles 0.5, 0.95 and 0.99 of the duration of an endpoint's or task's calls over five minutes.",
     FAILURE_RATIO: "The share of an endpoint's or task's calls that failed over five minutes, from 0 to 1.",
+    QUEUE_WAIT: "The mean time in the queue of an endpoint's or task's calls that began in five minutes.",
     FINISHED: "The number of an endpoint's or task's calls that ended in five minutes, including those that failed.",
     RUNNING: "The number of an endpoint's or task's calls that were running at the last upload.",
     STUCK: "The number of running calls that are far older than the usual calls of their endpoint or task.",
@@ -75,7 +77,12 @@ class CallMetrics:
     def series(self, names: Collection[str]) -> dict[Labels, dict[int, float]]:
         """Return the values by timestamp of the named metrics' series. A window without calls has no value."""
         series: dict[Labels, dict[int, float]] = defaultdict(dict)
-        readers = {DURATION: self._durations, FAILURE_RATIO: self._failure_ratios, FINISHED: self._finished_calls}
+        readers = {
+            DURATION: self._durations,
+            FAILURE_RATIO: self._failure_ratios,
+            QUEUE_WAIT: self._queue_waits,
+            FINISHED: self._finished_calls,
+        }
         for name, points in readers.items():
             if name in names and self._steps >= self._window:
                 for labels, step, value in points():
@@ -103,6 +110,13 @@ class CallMetrics:
         for (labels, step), calls in self._window_sums(BUCKET_CALLS).items():
             if calls:
                 yield labels, step, min(1.0, failures[labels, step] / calls)
+
+    def _queue_waits(self) -> Iterator[_Point]:
+        if self._is_selected(""):
+            waits_ns = self._window_sums(QUEUE_TIME)
+            for (labels, step), calls in self._window_sums(QUEUED_CALLS).items():
+                if calls:
+                    yield labels, step, waits_ns[labels, step] / calls / 1e9
 
     def _finished_calls(self) -> Iterator[_Point]:
         if self._is_selected(""):

@@ -195,7 +195,11 @@ class CallComparer:
         """Sum all series by step and by instance, using only the steps that have call counts."""
         # Only a profiler that counts calls sends the other measures. It sends no profile of a type whose total is 0.
         has_all = all(side.source is CallSource.PROFILE for side in self._counted)
-        measures = list(Measure) if has_all else [Measure.CPU]
+        sent = [{measure for line in side.series for measure in line.totals.measures} for side in self._counted]
+        known = [
+            measure for measure in Measure if not MEASURE_TABLE[measure].is_optional or measure in sent[0] & sent[1]
+        ]
+        measures = known if has_all else [Measure.CPU]
         lines = [line for line in counted.series if line.handler in self._column]
         instances = [tuple(pair for pair in line.process if pair[0] in INSTANCE_LABELS) for line in lines]
         row_of = {instance: row for row, instance in enumerate(dict.fromkeys(instances))}

@@ -27,6 +27,7 @@ _COMPARISON: Final = rf"(?:\{{(?:{_MATCHER}(?:, ?{_MATCHER})*)?\}})? > (?P<thres
 _FORM_EXPRESSIONS: Final = {
     "duration": re.compile(f"profile_call_duration_seconds{_COMPARISON}"),
     "failures": re.compile(f"profile_call_failure_ratio{_COMPARISON}"),
+    "queue": re.compile(f"profile_call_queue_seconds{_COMPARISON}"),
 }
 #: The share of the calls that exceed each quantile of the form.
 _TAILS: Final = {"0.5": 0.5, "0.95": 0.05, "0.99": 0.01}
@@ -39,14 +40,14 @@ def hanging_expression(rule: Rule) -> str:
     These are the handlers whose stuck calls alone would break the rule's threshold, and those that have running calls
     but finished none in five minutes. Profilers before 0.10 report no running calls, but sample their wall time.
     """
-    pattern = _FORM_EXPRESSIONS.get(dict(rule.labels).get(MEASURE_LABEL, ""))
+    pattern = _FORM_EXPRESSIONS.get(measure := dict(rule.labels).get(MEASURE_LABEL, ""))
     if pattern is None or (form := pattern.fullmatch(rule.expr)) is None:
         return ""
     [selector] = selectors(parse(rule.expr))
     [matchers] = conditions(selector)
     quantile = next((matcher.value for matcher in matchers if matcher.name == "quantile"), "")
     scope = [matcher for matcher in matchers if matcher.name not in (METRIC_NAME_LABEL, "quantile")]
-    share = _TAILS.get(quantile, float(form["threshold"]))
+    share = float(form["threshold"]) if measure == "failures" else _TAILS.get(quantile, 0.5)
     stuck, finished = (f"profile_{state}_calls{selector_text(scope)}" for state in ("stuck", "finished"))
     ordinary = [*scope, Matcher(LABEL_CALL_KIND, "=", "")]
     wall = selector_text([*ordinary, Matcher("profile_type", "=", WALL_TIME.id)])

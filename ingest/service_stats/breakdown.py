@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
-from ingest.service_stats.stack_costs import CostKind, StackCost
+from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
 
 #: Time for which there is no stack. The profiler uses the same frame.
 NOT_SAMPLED: Final = CallSite("[not sampled]", "", 0)
@@ -46,6 +46,26 @@ def split_duration(
         outside = _at_most(outside, budget - _total(own))
     waiting = _at_most([*own, *outside], budget)
     return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
+
+
+def with_compiled_queries(cpu: Sequence[StackCost], sql: Iterable[StackCost]) -> list[StackCost]:
+    """Mark the CPU time inside the queries of a driver that has no Python frames, such as ``sqlite3``.
+
+    It is sampled in the frame that calls the driver, and is at most the measured duration of that frame's queries.
+    """
+    measured: dict[CallSite, float] = defaultdict(float)
+    for cost in sql:
+        callers = cost.stack()[1:2] if cost.leaf.file == STATEMENT_FILE else [cost.leaf]
+        if callers and not cost.is_in_query:
+            measured[callers[0]] += cost.value
+    marked = []
+    for cost in cpu:
+        if not cost.is_in_query and (inside := min(cost.value, measured[cost.leaf])) > 0:
+            measured[cost.leaf] -= inside
+            marked.append(replace(cost, value=inside, is_in_query=True))
+            cost = replace(cost, value=cost.value - inside)
+        marked.append(cost)
+    return marked
 
 
 def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:

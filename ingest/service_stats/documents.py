@@ -12,11 +12,11 @@ from ingest.profiles.calls import Handler
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.service_stats.endpoints import baseline_calls, baseline_handlers, breakdowns, slow_instance, total_durations
-from ingest.service_stats.line_table import NAMED_ROWS, LineRow, has_own_code, line_rows, time_parts
+from ingest.service_stats.line_table import NAMED_ROWS, LineCosts, LineRow, has_own_code, line_rows, time_parts
 from ingest.service_stats.reader import PageReader, narrowed
 from ingest.service_stats.scope import ComparedService, read_compared
 from ingest.service_stats.services import with_calls
-from ingest.service_stats.stack_costs import CostKind
+from ingest.service_stats.stack_costs import DESTINATION_FILE, CostKind
 
 Document = dict[str, Any]
 
@@ -112,18 +112,24 @@ def _calls(summary: CallSummary) -> Document:
 def _line(row: LineRow) -> Document:
     site = row.shown.site
     leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
+    leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
     return {
         **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
         "text": row.shown.text,
         **_times(row),
         "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
         "queries": row.now.part(CostKind.QUERIES),
+        "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
         "callees": [{"name": leaf.shown.site.function, **_times(leaf)} for leaf in leaves[:_MAX_LEAVES]],
     }
 
 
+def _time_ns(costs: LineCosts) -> float:
+    return costs.part(CostKind.OUTGOING_TIME) if costs.site.file == DESTINATION_FILE else costs.total
+
+
 def _times(row: LineRow) -> Document:
-    now_ns, before_ns = (side.total if side.costs else None for side in row)
+    now_ns, before_ns = (_time_ns(side) if side.costs else None for side in row)
     return {"mean_ns": now_ns, "baseline_ns": before_ns}
 
 

@@ -18,7 +18,7 @@ from ingest.service_stats.scope import ComparedService
 from ingest.service_stats.services import ServiceSummary, with_calls
 
 #: An endpoint's other measures come from its stacks.
-ENDPOINT_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION)
+ENDPOINT_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.DELAY)
 
 
 def total_durations(service: ServiceSummary, release: str) -> dict[Handler, float | None]:
@@ -52,8 +52,8 @@ def baseline_calls(
         return None, CallSummary()
 
     def read(sel: Selection) -> CallSummary:
-        reader = compared.reader
-        return sum(reader.log.value(reader.calls.summaries(sel, ENDPOINT_MEASURES)).values(), CallSummary())
+        reader, measures = compared.reader, compared.service.types.measured(ENDPOINT_MEASURES)
+        return sum(reader.log.value(reader.calls.summaries(sel, measures)).values(), CallSummary())
 
     sel = narrowed(compared.before, *handler.exact_matchers)
     summary = in_range if compared.has_baseline_in_range else read(sel)

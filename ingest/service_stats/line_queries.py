@@ -13,6 +13,9 @@ from ingest.profiles.call_types import (
     CALL_DURATION,
     CALLS,
     CPU_TIME,
+    OUTGOING_CALLS,
+    OUTGOING_DURATION,
+    OUTGOING_ERRORS,
     QUERIES,
     QUERY_DURATION,
     SAMPLED_CALLS,
@@ -26,12 +29,17 @@ from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
-from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration
+from ingest.service_stats.breakdown import extrapolated, sampled_sql, split_duration, with_compiled_queries
 from ingest.service_stats.reader import PageReader
 from ingest.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
-from ingest.service_stats.wait_reasons import state_fractions, with_wait_reasons
+from ingest.service_stats.wait_reasons import state_fractions, with_outgoing_waits, with_wait_reasons
 
 _EXEMPLAR_STEPS: Final = 1000
+_OUTGOING_TYPES: Final = {
+    CostKind.OUTGOING_CALLS: OUTGOING_CALLS,
+    CostKind.OUTGOING_TIME: OUTGOING_DURATION,
+    CostKind.OUTGOING_ERRORS: OUTGOING_ERRORS,
+}
 
 
 class CallBreakdown(NamedTuple):
@@ -42,8 +50,11 @@ class CallBreakdown(NamedTuple):
     driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
 
 
-def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary) -> CallBreakdown:
-    """Split the mean duration of all selected calls, whose totals are ``stats``."""
+def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_outgoing: bool = False) -> CallBreakdown:
+    """Split the mean duration of all selected calls, whose totals are ``stats``.
+
+    ``has_outgoing`` says that there may be outgoing calls although ``stats`` has none.
+    """
     calls, duration_ns = round(stats.calls), stats.total(Measure.DURATION)
     if reader.log.result(None).sources.resolution_ms:  # roll-ups have counted calls whose stacks are deleted
         calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
@@ -52,10 +63,18 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary) -> Ca
     wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
+    cpu = with_compiled_queries(cpu, sql)
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
     costs = split_duration(duration_ns / calls, wall, cpu, sql)
     if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):
         costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), fractions)
+    if has_outgoing or stats.total(Measure.OUTGOING_CALLS):
+        outgoing = [
+            cost
+            for kind, profile_type in _OUTGOING_TYPES.items()
+            for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
+        ]
+        costs = [*with_outgoing_waits(costs, outgoing), *outgoing]
     return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
 
 

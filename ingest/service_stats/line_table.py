@@ -17,7 +17,14 @@ from ingest.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, libr
 from ingest.releases.analysis.thresholds import MIN_WORK_FRACTION
 from ingest.releases.analysis.upgrades import Upgrade
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost, WaitReason, weighted_stacks
+from ingest.service_stats.stack_costs import (
+    DESTINATION_FILE,
+    STATEMENT_FILE,
+    CostKind,
+    StackCost,
+    WaitReason,
+    weighted_stacks,
+)
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
@@ -30,6 +37,7 @@ NAMED_ROWS: Final = {
 }
 KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
 _WAIT_NAMES: Final = {
+    WaitReason.OUTGOING: "waiting for outgoing calls",
     WaitReason.CORE: "waiting for a core",
     WaitReason.GIL: "waiting for the GIL",
     WaitReason.LOCK: "waiting for a lock or pool",
@@ -86,12 +94,12 @@ class LineCosts:
     @cached_property
     def total(self) -> float:
         """The sum of all costs."""
-        return sum(one.value for one in self.costs if one.kind is not CostKind.QUERIES)
+        return sum(cost.value for cost in self.costs if cost.kind.is_additive)
 
     @cached_property
     def main_kind(self) -> CostKind:
         """The kind with the largest sum."""
-        return max(CostKind, key=self.part)
+        return max((kind for kind in CostKind if kind.is_additive), key=self.part)
 
     @cached_property
     def text(self) -> str:
@@ -105,7 +113,7 @@ class LineCosts:
 
     @cached_property
     def _largest(self) -> StackCost:
-        return max(self.costs, key=lambda one: one.value)
+        return max(self.costs, key=lambda cost: (cost.kind.is_additive, cost.value))
 
     @cached_property
     def _stack(self) -> tuple[list[CallSite], list[CallSite]]:
@@ -119,7 +127,9 @@ class LineCosts:
     @property
     def callee(self) -> str:
         """The library function that the line mainly calls, or an empty string."""
-        return next((one.function for one in self._stack[0] if one.file not in ("", STATEMENT_FILE)), "")
+        return next(
+            (one.function for one in self._stack[0] if one.file not in ("", STATEMENT_FILE, DESTINATION_FILE)), ""
+        )
 
     @property
     def callers(self) -> list[CallSite]:
@@ -232,7 +242,7 @@ def _lines(costs: Sequence[StackCost], own_only: bool) -> list[LineCosts]:
         return one.line if own_only and not is_remainder else one.leaf
 
     noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction
-    real = (one for one in costs if one.kind is CostKind.QUERIES or abs(one.value) > noise)
+    real = (cost for cost in costs if not cost.kind.is_additive or abs(cost.value) > noise)
     return _grouped(((site_of(one), one) for one in real), SourceIndex(costs))
 
 
@@ -245,7 +255,11 @@ def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceIndex) 
 
 def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
     least = _MIN_SHARE * sum(one.total for one in lines)
-    return [one for one in lines[:_MAX_ROWS] if abs(one.total) >= least or one.part(CostKind.QUERIES) >= 1]
+    return [
+        line
+        for line in lines[:_MAX_ROWS]
+        if abs(line.total) >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
+    ]
 
 
 def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:

@@ -6,13 +6,13 @@ The home page and the service page both call :func:`read_services`, so that they
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final
 
 from ingest.calls.kinds import CallKind
-from ingest.calls.measures import Measure
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.calls.summaries import CallGroup
 from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import CALLS, COUNT_NAMES
@@ -45,6 +45,15 @@ class ServiceTypes:
         """The types that show when the service ran: those of CPU time, or else the closest substitute."""
         times = sorted(kind for kind in self.every if kind.is_cpu_time and kind.name not in COUNT_NAMES)
         return times or [min(self.every, key=_substitute_order)]
+
+    def measured(self, measures: Iterable[Measure]) -> list[Measure]:
+        """Leave out the operations of which the service has none. It may use a library that is not counted."""
+        operations = measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
+        return [
+            measure
+            for measure in measures
+            if measure not in operations or MEASURE_TABLE[measure].profile_type in self.every
+        ]
 
     @property
     def heap(self) -> ProfileType | None:
@@ -164,6 +173,7 @@ def with_calls(
 ) -> list[ServiceSummary]:
     """Add their calls to services. Measures other than failures are read only ``by_handler``."""
     measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
+    measures = list({measure: None for service in services for measure in service.types.measured(measures)})
     calls: dict[str, dict[CallGroup, CallSummary]] = defaultdict(dict)
     if any(CALLS in service.types.every for service in services):
         read = reader.calls.summaries(

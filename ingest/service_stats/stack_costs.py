@@ -24,10 +24,13 @@ from ingest.storage.parts.grouping import group_rows
 
 #: The file of a frame that is an SQL statement.
 STATEMENT_FILE: Final = "<sql>"
+#: The file of a frame that is the destination of an outgoing call.
+DESTINATION_FILE: Final = "<outgoing>"
 #: The functions whose duration the profiler counts as SQL time, as ``file function``.
 _QUERY_FUNCTION: Final = re.compile(
     r"django/db/backends/utils\.py \S*_execute|sqlalchemy/\S+ \S*do_execute"
     r"|(?:psycopg/cursor(?:_async)?|asyncpg/connection)\.py \S*execute"
+    r"|(?:pymysql/cursors|MySQLdb/cursors|aiomysql/cursors|mysql/connector/cursor(?:_cext)?)\.py \S*execute"
 )
 
 
@@ -38,12 +41,21 @@ class CostKind(StrEnum):
     SQL = "sql"
     WAIT = "wait"
     OTHER = "other"  #: unattributed time, or a value that is not a time
-    QUERIES = "queries"  #: a number of queries, which is not part of a row's total
+    QUERIES = "queries"  #: a number of queries
+    OUTGOING_CALLS = "outgoing_calls"
+    OUTGOING_ERRORS = "outgoing_errors"
+    OUTGOING_TIME = "outgoing_time"  #: overlaps with CPU time, with waiting, and with concurrent calls
+
+    @property
+    def is_additive(self) -> bool:
+        """Whether the cost is a part of a row's total."""
+        return self in (CostKind.CPU, CostKind.SQL, CostKind.WAIT, CostKind.OTHER)
 
 
 class WaitReason(StrEnum):
     """What a waiting time was spent waiting for."""
 
+    OUTGOING = "outgoing"
     CORE = "core"
     GIL = "gil"
     LOCK = "lock"  #: also a pool, a queue or another thread
@@ -109,10 +121,10 @@ def stack_costs(profile: StackProfile, kind: CostKind, divisor: float = 1.0) -> 
 
 
 def weighted_stacks(costs: Iterable[StackCost]) -> list[WeightedStacks]:
-    """Return the stacks of some costs by profile, scaled to the costs' values. Numbers of queries are left out."""
+    """Return the stacks of some costs by profile, scaled to the costs' values. Only additive costs count."""
     by_profile: dict[StackIndex, list[tuple[WeightedStacks, float]]] = defaultdict(list)
     for cost in costs:
-        if cost.stacks is not None and cost.kind is not CostKind.QUERIES:
+        if cost.stacks is not None and cost.kind.is_additive:
             by_profile[cost.stacks.index].append((cost.stacks, cost.value))
     return [
         WeightedStacks(

@@ -68,6 +68,25 @@ def with_wait_reasons(
     return split
 
 
+def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost]) -> list[StackCost]:
+    """Attribute each line's waiting to its outgoing calls, up to their measured time.
+
+    Only waiting for a core or the GIL keeps its reason. A client may wait on a lock, or sleep before it retries.
+    """
+    measured: dict[CallSite, float] = defaultdict(float)
+    for cost in outgoing:
+        measured[cost.line] += cost.value * (cost.kind is CostKind.OUTGOING_TIME)
+    split = []
+    for cost in sorted(costs, key=lambda cost: cost.reason is not WaitReason.UNKNOWN):
+        is_eligible = cost.kind is CostKind.WAIT and cost.reason not in (WaitReason.CORE, WaitReason.GIL)
+        if is_eligible and (taken := min(cost.value, measured[cost.line])) > 0:
+            measured[cost.line] -= taken
+            split.append(replace(cost, value=taken, reason=WaitReason.OUTGOING))
+            cost = replace(cost, value=cost.value - taken)
+        split.append(cost)
+    return split
+
+
 def _shares(sampled: Mapping[WaitReason, float], waiting: float) -> list[tuple[WaitReason, float]]:
     """Return the fractions of a line's waiting. The samples may explain less than all of it, or by chance more."""
     known = {reason: max(value, 0.0) for reason, value in sampled.items()} | {WaitReason.UNKNOWN: 0.0}

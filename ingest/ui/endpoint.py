@@ -10,6 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.calls.rows import UNKNOWN
 from ingest.calls.summary import CallSummary
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
@@ -36,9 +37,11 @@ from ingest.ui.service_scope import ServiceScope
 _VIEWS: Final = {"": "All calls", "slow": "Slowest 1 %", "failed": "Failed"}
 _FIGURES: Final = {"calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95", "p99": "p99"} | {
     MEASURE_TABLE[measure].figure: MEASURE_TABLE[measure].title
-    for measure in measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT)
+    for measure in measures_of(MeasureKind.DELAY, MeasureKind.OUTCOME, MeasureKind.COUNT)
 }
 _MAX_FAILURES: Final = 10
+#: Few services have these, so they get no dash.
+_SHOWN_IF_KNOWN: Final = {MEASURE_TABLE[measure].figure for measure in measures_of(MeasureKind.DELAY)}
 
 
 @require_safe
@@ -54,8 +57,9 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         return context
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
+    measures = scope.service.types.measured(ENDPOINT_MEASURES)
     timeline, context["running"] = page.reader.querier.both(
-        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), ENDPOINT_MEASURES),
+        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), measures),
         lambda: running_panel(scope, handler),
     )
     stats = timeline.summary(scope.release)
@@ -71,12 +75,16 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     if charts := scope.charts():
         if charts.grid != TimeGrid.of(scope.service):
-            timeline = CallTimeline(page.reader, all_releases, charts.grid, ENDPOINT_MEASURES)
+            timeline = CallTimeline(page.reader, all_releases, charts.grid, measures)
         second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
         context["charts"] = [charts.durations(timeline.steps), second]
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
     return context | {
-        "figures": [(name, title, figures[name], earlier_figures.get(name)) for name, title in _FIGURES.items()],
+        "figures": [
+            (name, title, figures[name], earlier_figures.get(name))
+            for name, title in _FIGURES.items()
+            if name not in _SHOWN_IF_KNOWN or figures[name] != UNKNOWN
+        ],
         "p99": figures["p99"],
         "histogram": histogram_chart(stats.histogram, earlier.histogram) if stats.histogram.calls else None,
         "uncovered": shown_number(stats.calls - stats.histogram.calls) if stats.calls > stats.histogram.calls else "",

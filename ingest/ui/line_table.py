@@ -22,7 +22,7 @@ from ingest.service_stats.line_table import (
     line_rows,
     time_parts,
 )
-from ingest.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
 from ingest.ui.figures import shown_number, sign_of
 from ingest.ui.service_scope import ServiceScope
 
@@ -31,8 +31,13 @@ _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
 #: The open row shows where it grew if that is this fraction of its value.
 _SHOWN_GROWTH: Final = 0.1
-#: A line that runs this many queries per call is marked as a possible N+1.
-_MANY_QUERIES: Final = 10
+#: A line that repeats a query or an outgoing call this often per call is marked as a possible N+1.
+_MANY_OPERATIONS: Final = 10
+#: By the file of their leaves, the costs with the number and with the time of operations.
+_OPERATIONS: Final = {
+    STATEMENT_FILE: (CostKind.QUERIES, CostKind.SQL),
+    DESTINATION_FILE: (CostKind.OUTGOING_CALLS, CostKind.OUTGOING_TIME),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,14 +83,11 @@ class LineTable:
     def _row(self, row: LineRow, most: float, least: float) -> dict[str, Any]:
         line, site = row.shown, row.shown.site
         title, note = NAMED_ROWS.get(site, ("", ""))
-        parts, queries = {kind: row.now.part(kind) for kind in KIND_NAMES}, row.now.part(CostKind.QUERIES)
+        parts = {kind: row.now.part(kind) for kind in KIND_NAMES}
         leaves, change = row.leaves(), _notable_change(row, least)
-        statements = [leaf for leaf in leaves if leaf.shown.site.file == STATEMENT_FILE]
-        callees = [leaf for leaf in leaves if leaf.shown.site.file != STATEMENT_FILE and leaf.shown.site.function]
-        counts = (leaf.now.part(CostKind.QUERIES) for leaf in statements if leaf.now.costs)
-        repeated = max(counts, default=0 if title else queries)
+        callees = [leaf for leaf in leaves if leaf.shown.site.file not in _OPERATIONS and leaf.shown.site.function]
         has_callees = any(leaf.shown.site[:2] != site[:2] for leaf in callees)
-        is_line = bool(row.now.costs) and not title and site.file != STATEMENT_FILE
+        is_line = bool(row.now.costs) and not title and site.file not in _OPERATIONS
         return {
             "title": title,
             "note": note,
@@ -99,9 +101,8 @@ class LineTable:
             "earlier_position": row.before.site.position if row.before.site.line != site.line else "",
             "bar": list(stacked_bar(parts, most)),
             "parts": self._parts(row.now.costs),
-            "queries": shown_number(queries) if queries else "",
-            "is_repeated": self.is_per_call and bool(queries) and repeated >= _MANY_QUERIES,
-            "statements": [self._leaf(leaf) for leaf in statements[:_MAX_LEAVES]],
+            "queries": self._operations(row, leaves, STATEMENT_FILE),
+            "outgoing": self._operations(row, leaves, DESTINATION_FILE),
             "callees": [self._leaf(leaf) for leaf in callees[:_MAX_LEAVES] if has_callees],
             "callers": line.callers[:_MAX_CALLERS],
             "source": excerpt(line),
@@ -124,12 +125,32 @@ class LineTable:
             **({"callers": []} if callers else {}),
         }
 
+    def _operations(self, row: LineRow, leaves: Sequence[LineRow], file: str) -> dict[str, Any]:
+        """Describe a row's queries by statement, or its outgoing calls by destination. ``file`` marks those leaves."""
+        counted, timed = _OPERATIONS[file]
+        named = [leaf for leaf in leaves if leaf.shown.site.file == file]
+        named.sort(key=lambda leaf: -max(side.part(timed) for side in leaf))
+        count = row.now.part(counted)
+        is_known = file == STATEMENT_FILE or bool(row.before.part(counted))  # older profilers count only queries
+        counts = (leaf.now.part(counted) for leaf in named if leaf.now.costs)
+        repeated = max(counts, default=0 if row.shown.site in NAMED_ROWS else count)
+        return {
+            "count": shown_number(count) if count else "",
+            "is_repeated": self.is_per_call and repeated >= _MANY_OPERATIONS,
+            "leaves": [
+                self._function(SiteGrowth(leaf.shown.site, leaf.before.part(timed), leaf.now.part(timed)), "")
+                | {
+                    "count": shown_number(leaf.now.part(counted)),
+                    "earlier_count": shown_number(leaf.before.part(counted)) if is_known or leaf.before.costs else "",
+                    "errors": shown_number(errors) if (errors := leaf.now.part(CostKind.OUTGOING_ERRORS)) else "",
+                }
+                for leaf in named[:_MAX_LEAVES]
+            ],
+        }
+
     def _leaf(self, leaf: LineRow) -> dict[str, str]:
         site = leaf.shown.site
-        return self._function(SiteGrowth(site, leaf.before.total, leaf.now.total), library_name(site)) | {
-            "queries": shown_number(leaf.now.part(CostKind.QUERIES)),
-            "earlier_queries": shown_number(leaf.before.part(CostKind.QUERIES)),
-        }
+        return self._function(SiteGrowth(site, leaf.before.total, leaf.now.total), library_name(site))
 
     def _function(self, values: SiteGrowth, place: str) -> dict[str, str]:
         now, before = (self.shown(value) if value else "–" for value in (values.after, values.before))

@@ -29,7 +29,7 @@ _VERDICTS: Final = {
 }
 #: The most telling measures come first.
 _DIFFERENCES: Final = measures_of(
-    MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.WAIT, MeasureKind.CPU
+    MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.DELAY, MeasureKind.WAIT, MeasureKind.CPU
 )
 _MAX_DIFFERENCES: Final = 2
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from ingest.incidents.runs import ScriptRun, previous_run, read_failure_stack, read_runs
-from ingest.profiles.call_types import BACKLOG_WALL
+from ingest.profiles.call_types import BACKLOG_WALL, OUTGOING_CALLS
 from ingest.profiles.incidents import RUNS
 from ingest.profiles.processes import host_of
 from ingest.service_stats.line_queries import read_breakdown
@@ -52,7 +52,8 @@ def runs_tab(scope: ServiceScope) -> dict[str, Any]:
 
 
 def _costs(scope: ServiceScope, run: ScriptRun) -> list[StackCost]:
-    return read_breakdown(scope.page.reader, run.selection(scope.whole), run.summary).costs
+    has_outgoing = OUTGOING_CALLS in scope.service.types.every
+    return read_breakdown(scope.page.reader, run.selection(scope.whole), run.summary, has_outgoing).costs
 
 
 def _row(scope: ServiceScope, run: ScriptRun) -> dict[str, Any]:

@@ -96,6 +96,8 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
         "is_script": is_script,
         "has_calls": bool(stats.calls),
         "has_histogram": bool(stats.measured_calls(Measure.FAILURES)),
+        "has_queue": any(calls.measured_calls(Measure.QUEUE_TIME) for calls in scope.service.calls.values()),
+        "has_outgoing": any(calls.total(Measure.OUTGOING_CALLS) for calls in scope.service.calls.values()),
         "has_untimed": not all(kind.has_latency for kind in scope.service.kinds().values()),
         "has_memory": scope.service.memory is not None,
         "main_type": kind,

@@ -34,6 +34,12 @@ export const MEASURES = {
     value: (scope) => `profile_call_failure_ratio${formatSelector(equal(scope))}`,
     summary: `{{ $value | humanizePercentage }} of the calls of ${HANDLER} fail`,
   },
+  queue: {
+    title: 'Time in the queue', kind: 'queue', unit: 's', scale: 1, usual: 10, isOfCalls: true,
+    ifEmpty: 'No recent call has a time in the queue. Tasks have one, and requests with the header X-Request-Start.',
+    value: (scope) => `profile_call_queue_seconds${formatSelector(equal(scope))}`,
+    summary: `The calls of ${HANDLER} wait {{ $value | humanizeDuration }} in their queue, on average`,
+  },
   stuck: {
     title: 'Stuck calls', kind: 'stuck', unit: 'calls', scale: 1, usual: 0, minutes: 0, isOfCalls: true,
     period: 'at the last upload', ifEmpty: 'No call is stuck now.',

@@ -87,7 +87,7 @@ def test_the_mcp_table_matches_the_simulated_calls_and_omits_a_pod_without_count
     before, after, both = (
         fmean(one.cpu_ms for one in traffic.calls("/cart", f'{{pod=~"{pods}"}}')) for pods in ("a", "b", "a|b")
     )
-    name, rate, cpu, waiting, _, change = lines[-1].split(" | ")
+    name, rate, cpu, waiting, _, _, change = lines[-1].split(" | ")
     assert (name, cpu, waiting) == ("route=/cart", f"{both:.3g} ms", "30 ms")
     assert float(rate) == pytest.approx((2 * 595 + 900) / 1495, rel=0.07)
     assert change == f"{before:.3g} ms → {after:.3g} ms, 3 → 41 queries (slower)"

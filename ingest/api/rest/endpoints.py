@@ -107,6 +107,7 @@ class EndpointLineResponse(serializers.Serializer):
     mean_ns = serializers.FloatField(allow_null=True)
     baseline_ns = serializers.FloatField(allow_null=True)
     queries = serializers.FloatField()
+    outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
     callees = ComparedTimeResponse(many=True)
 

@@ -17,7 +17,8 @@ from ingest.releases.analysis.call_changes import Cause
 from ingest.releases.analysis.growth import paired_lines
 from ingest.releases.analysis.thresholds import MIN_LINE_FRACTION
 
-_STATEMENT_FILE: Final = "<sql>"
+#: The files of leaves that are an SQL statement or the destination of an outgoing call.
+_OPERATION_FILES: Final = ("<sql>", "<outgoing>")
 _COLLECTION: Final = "[garbage collection]"
 #: The functions of importlib that an import statement calls.
 _IMPORT: Final = ("_find_and_load", "_handle_fromlist")
@@ -93,13 +94,13 @@ def without_imports(values: PathValues) -> PathValues:
 
 
 def cause_at(site: CallSite, values: PathValues) -> Cause:
-    """Describe a line with its SQL statement or library function, if one has most of the line's value."""
+    """Describe a line with its statement, destination or library function, if one has most of its value."""
     details: dict[str, float] = defaultdict(float)
     for path, value in values.items():
         if path.own == site:
             # A template's engine, a marker of the profiler and a decorator's inner function explain nothing.
             is_call = site.file.endswith(".py") and not path.called.startswith("[") and "<locals>" not in path.called
-            details[path.leaf.function if path.leaf.file == _STATEMENT_FILE else path.called * is_call] += value
+            details[path.leaf.function if path.leaf.file in _OPERATION_FILES else path.called * is_call] += value
     detail = max(details, key=details.__getitem__)
     return Cause(site, detail if 2 * details[detail] >= sum(details.values()) else "")
 

@@ -20,9 +20,14 @@ from ingest.releases.analysis.thresholds import (
     CALL_INTERVALS,
     COUNT_LEVEL,
     MAX_HOST_FACTOR,
+    MIN_CALLS,
+    MIN_DELAY_CHANGE,
+    MIN_DELAY_NS,
     MIN_DURATION_CHANGE,
     MIN_DURATION_NS,
+    MIN_STEPS,
     MIN_TAIL_CHANGE,
+    MIN_UNTESTED_DELAY_NS,
 )
 
 
@@ -38,6 +43,27 @@ def wait_signs(left: CallSide, right: CallSide, measure: Measure, durations: I64
     added_ns = np.abs(right.mean(Measure.DURATION) - left.mean(Measure.DURATION))
     min_ns = np.maximum(_min_change_ns(before, after), MIN_DURATION_CHANGE * added_ns)
     return durations * (durations * (after - before) >= min_ns)
+
+
+def delay_signs(left: CallSide, right: CallSide, measure: Measure) -> I64:
+    """Return 1 for each handler whose time before its calls grew, -1 if it shrank, and otherwise 0.
+
+    That time depends on the traffic and on the number of workers, so only a large change counts.
+    """
+    before, after = left.mean(measure), right.mean(measure)
+    measured = [side.steps.measured_calls(measure) for side in (left, right)]
+    is_known = np.minimum(*(calls.sum(axis=0) for calls in measured)) >= MIN_CALLS
+    has_steps = np.minimum(*((calls > 0).sum(axis=0) for calls in measured)) >= MIN_STEPS
+    min_ns = np.maximum(
+        np.where(has_steps, MIN_DELAY_NS, MIN_UNTESTED_DELAY_NS), MIN_DELAY_CHANGE * np.minimum(before, after)
+    )
+    has_changed = is_known & (np.abs(after - before) >= min_ns)
+    has_changed &= is_consistent(left.observed(measure), right.observed(measure), min_ns)
+    signs: I64 = np.sign(after - before).astype(np.int64) * has_changed
+    if (is_tested := has_changed & has_steps).any():
+        was, now = (side.of(is_tested).observed(measure) for side in (left, right))
+        signs[is_tested] = significant_signs(was, now, CALL_INTERVALS, min_ns[is_tested], 0.0)
+    return signs
 
 
 def duration_signs(left: CallSide, right: CallSide) -> I64:

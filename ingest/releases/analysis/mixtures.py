@@ -10,7 +10,7 @@ from collections.abc import Container
 from dataclasses import replace
 from typing import Final
 
-from ingest.calls.measures import Measure
+from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.profiles.calls import Handler
 from ingest.releases.analysis.attribution import StackSource
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
@@ -43,6 +43,8 @@ def _is_beyond_traffic(one: HandlerChange, read: StackSource) -> bool:
     for measure, sign in one.signs.items():
         if measure is Measure.FAILURES:
             continue
+        if MEASURE_TABLE[measure].kind is MeasureKind.DELAY:  # all kinds of request wait in the same queue
+            return True
         cheap, dear = (one.left, one.right)[::sign]
         # A duration that 5 % of the calls reached is now reached by 50 %.
         if cheap.p95_ns and dear.median_ns and dear.median_ns > cheap.p95_ns:

@@ -17,7 +17,7 @@ from ingest.profiles.stacks.columns import I64
 from ingest.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.call_side import CallSide, Mask
 from ingest.releases.analysis.cpu_time import cpu_signs, shared_change
-from ingest.releases.analysis.durations import duration_signs, host_factors, median_factor, wait_signs
+from ingest.releases.analysis.durations import delay_signs, duration_signs, host_factors, median_factor, wait_signs
 from ingest.releases.analysis.exact_counts import count_signs, outcome_signs, replayed
 from ingest.releases.analysis.permutation_test import F64
 from ingest.releases.analysis.significance import fisher_p_value
@@ -139,9 +139,8 @@ def _changes(
     points = {measure: _points(left, right, measure) for measure in Measure}
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
-    durations = duration_signs(left, right) * [
-        kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers
-    ]
+    has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
+    durations = duration_signs(left, right) * has_latency
 
     def signs_of(measure: Measure) -> I64:
         match MEASURE_TABLE[measure].kind:
@@ -153,6 +152,8 @@ def _changes(
                 return wait_signs(left, right, measure, durations)
             case MeasureKind.DURATION:
                 return durations
+            case MeasureKind.DELAY:
+                return delay_signs(left, right, measure) * has_latency
             case MeasureKind.CPU:
                 return cpu | common_cpu if len(handlers) == 1 else cpu
 

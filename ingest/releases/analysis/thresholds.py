@@ -130,6 +130,10 @@ MIN_DURATION_NS: Final = 10e6
 MIN_DURATION_CHANGE: Final = 0.25
 #: The fraction for the 95th percentile, which varies more.
 MIN_TAIL_CHANGE: Final = 1.0
+#: The smallest change in the mean time in a queue, as a fraction and in nanoseconds; and in a run too short for a test.
+MIN_DELAY_CHANGE: Final = 1.0
+MIN_DELAY_NS: Final = 100e6
+MIN_UNTESTED_DELAY_NS: Final = 1e9
 #: A host is blamed for at most this factor. Beyond it, the other handlers have probably changed too.
 MAX_HOST_FACTOR: Final = 4.0
 #: Durations have changed together if they changed for this fraction of the handlers, and for at least three.

@@ -142,6 +142,7 @@ def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: Stac
 
 def _causes(one: HandlerChange, read: StackReader, is_script: bool) -> Iterator[tuple[Measure, Cause]]:
     grown = {measure for measure, sign in one.signs.items() if sign > 0} - {Measure.DURATION, *one.causes}
+    grown -= {*measures_of(MeasureKind.DELAY)}
     for measure in sorted(measure for measure in grown if MEASURE_TABLE[measure].counted_by not in grown):
         before, after = read(one.handler, measure)
         is_common = one.handler == WHOLE_SERVICE and measure is Measure.CPU and one.left.mean(Measure.CPU) > 0

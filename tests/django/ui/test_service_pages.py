@@ -37,6 +37,8 @@ TYPES = {
     "call_failures": (("failures", COUNT), ("duration", NS)),
     "call_samples": (("wall", NS), ("cpu", NS), ("calls", COUNT)),
     "sql": (("queries", COUNT), ("duration", NS)),
+    "outgoing": (("requests", COUNT), ("duration", NS), ("errors", COUNT)),
+    "call_queue": (("queued", COUNT), ("wait", NS)),
     "process_cpu": (("cpu", NS),),
     "wall": (("wall", NS),),
     "memory": (("inuse_resident_space", "bytes"), ("inuse_space", "bytes")),
@@ -164,9 +166,46 @@ def test_the_slowest_and_the_failed_calls_have_their_own_lines(page: GetPage) ->
     assert "None of these calls was recorded with its stacks" in failed
 
 
+def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_for_an_old_profiler(
+    tmp_path: Path,
+) -> None:
+    destination = ("<i>stock:80", "<outgoing>", 0)
+    new: Stacks = {
+        "calls": [(((ROUTE, "", 0),), (60, 7200 * MS))],
+        "call_queue": [((bucket(2000),), (30, 60_000 * MS))],
+        "outgoing": [(own(14, destination), (720, 9000 * MS, 30))],  # concurrent, so longer than the wait
+        "sql": [(own(16, (STATEMENT, "<sql>", 0)), (60, 1200 * MS))],
+        "process_cpu": [(own(16), (1800 * MS,))],
+        "wall": [(own(14, RECEIVE), (5400 * MS,)), (own(16), (1800 * MS,))],
+    }
+    labels = {"route": ROUTE, "method": "GET"}
+    profiles = [
+        upload
+        for version, stacks, first in (("1.4", OLD, 40), ("1.5", new, 50))
+        for minute in range(first, first + 10)
+        for upload in uploads(stacks, minute, labels, pod=version, version=version)
+    ]
+    profiles += uploads({"calls": OLD["calls"], "process_cpu": OLD["process_cpu"]}, 59, labels, service_name="plain")
+    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, profiles)
+        html, service, plain = (
+            deployment.get(path, {"from": START_MS, "until": END_MS, **BOOKS, **more}).decode()
+            for path, more in (("/endpoint", {}), ("/service", {}), ("/endpoint", {"service": "plain"}))
+        )
+
+    assert figures(html).items() >= {"mean": "120 ms", "queue": "2 s", "outgoing": "12"}.items()
+    assert "Outgoing calls per call 12 \N{EN DASH} in 1.4" in text_of(html)
+    assert figures(service, f"GET {ROUTE}").items() >= {"queue": "2 s", "outgoing": "12"}.items()
+    assert "views.py:14 N+1: 12 outgoing calls waiting for outgoing calls 90 ms" in line_rows(html)[0]
+    assert "views.py:16 1 query SQL 20 ms CPU 10 ms 30 ms" in line_rows(html)[1]
+    assert f"{destination[0]} 12\N{MULTIPLICATION SIGN} in 150 ms, 0.5 failed" in open_row(html)
+    assert destination[0] not in html
+    assert (figures(plain)["queries"], "queue" in figures(plain)) == ("\N{EN DASH}", False)
+
+
 def test_figures_that_were_not_recorded_are_unknown_rather_than_zero(page: GetPage) -> None:
     html = page("/endpoint", service="shop", route=ROUTE, release="1.4")
-    unknown = dict.fromkeys(("p50", "p95", "p99", "failed"), "\N{EN DASH}")
+    unknown = dict.fromkeys(("p50", "p95", "p99", "failed", "outgoing"), "\N{EN DASH}")
     assert figures(html) == {"calls": "600", "mean": "30 ms", "queries": "1", **unknown}
     assert "phlare run --sql" in html
     assert "No timed calls" in page("/endpoint", service="shop", route="/other")

@@ -39,7 +39,7 @@ def test_top_per_call_lists_routes_and_divides_functions(phlare: Run) -> None:
     parcels = '{service_name="tracking", route="/parcels/{number}"}'
     ended = phlare("top", "--per-call", parcels)
     _, row, _, headline, *_ = ended.stdout.splitlines()
-    _, cpu, unit, _, _, queries, method, route, *_ = row.split()
+    _, cpu, unit, _, _, queries, _, method, route, *_ = row.split()
     assert (method, route) == ("GET", "/parcels/{number}"), ended.stdout + ended.stderr
     assert float(queries) == pytest.approx(1, abs=0.02)
     assert headline.split()[1:4] == [unit, "per", "call"]

@@ -30,6 +30,8 @@ _TYPES = {
     "process_cpu": ((("cpu", "nanoseconds"),), ("cpu", "nanoseconds")),
     "calls": ((("calls", "count"), ("duration", "nanoseconds")), ("", "")),
     "sql": ((("queries", "count"), ("duration", "nanoseconds")), ("", "")),
+    "outgoing": ((("requests", "count"), ("duration", "nanoseconds")), ("", "")),
+    "call_queue": ((("queued", "count"), ("wait", "nanoseconds")), ("", "")),
 }
 
 
@@ -43,6 +45,8 @@ class Route:
     wait_ms: float = 0
     queries: int = 0
     method: str = ""
+    outgoing: int = 0  #: calls to another service, which take all of ``wait_ms``
+    queue_ms: float = 0  #: known for half of the calls
 
     @property
     def labels(self) -> Labels:
@@ -165,6 +169,12 @@ def _samples(calls: Sequence[Call], start_s: float, end_s: float) -> dict[str, l
                 samples["sql"].append(
                     Sample(stack, (count * route.queries, count * route.queries * 10**5), route.labels)
                 )
+            if route.outgoing:
+                values = (count * route.outgoing, round(count * route.wait_ms * 1e6))
+                samples["outgoing"].append(Sample((*stack, ("stock:80", "<outgoing>", 0)), values, route.labels))
+            if route.queue_ms and (queued := count // 2):
+                values = (queued, round(queued * route.queue_ms * 1e6))
+                samples["call_queue"].append(Sample((("queue", "", 0),), values, route.labels))
     return samples
 
 

@@ -31,7 +31,7 @@ def sources() -> MemorySources:
 
     def add(name: str, counted: str, pod: str, age: int, leaves: dict[str, tuple[int, int]]) -> None:
         labels = (("__name__", name), ("method", "GET"), ("pod", pod), ("route", "/books"), ("service_name", "shop"))
-        types = SampleType(counted, "count"), SampleType("duration", "nanoseconds")
+        types = SampleType(counted, "count"), SampleType("wait" if name == "call_queue" else "duration", "nanoseconds")
         record = push(Group(samples(**leaves), next(numbers), (END_MS - age * MINUTE_MS) * 10**6, labels, types))
         head.append(replace(record, groups=(replace(record.groups[0], period_type=SampleType("", "")),)))
 
@@ -41,6 +41,7 @@ def sources() -> MemorySources:
         add("call_durations", "calls", pod, age, buckets)
         if pod == "slow":
             add("call_failures", "failures", pod, age, {"KeyError": (FAILURES_PER_UPLOAD, 1)})
+            add("call_queue", "queued", pod, age, {"bucket": (10, 10 * age * 10**9)})
     return MemorySources({"a": head})
 
 
@@ -53,6 +54,10 @@ def test_a_quantile_covers_five_minutes_of_all_pods(sources: MemorySources, quan
     windows = ([one for (_, age), one in DURATIONS.items() if ago < age <= ago + 5] for ago in (2, 1, 0))
     assert values == pytest.approx([np.quantile(np.concatenate(one), quantile) / 1e9 for one in windows], rel=0.03)
     assert [name for name, _ in labels] == ["__name__", "method", "quantile", "route", "service_name"]
+
+
+def test_the_time_in_the_queue_is_the_mean_of_the_calls_that_have_one(sources: MemorySources) -> None:
+    assert evaluate_query(sources, "sum(profile_call_queue_seconds)") == {(): [(1 + 3 + 5) / 3]}
 
 
 def test_the_failure_ratio_is_exact_and_ends_with_the_calls(sources: MemorySources) -> None:

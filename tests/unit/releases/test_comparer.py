@@ -72,6 +72,39 @@ def test_most_handlers_are_named_if_they_share_a_large_change() -> None:
     }
 
 
+def test_more_outgoing_calls_are_a_change_with_their_line() -> None:
+    before, after = ([replace(CART, outgoing=count), SEARCH, MAIL] for count in (1, 12))
+
+    comparison, text = compared(released(after, before))
+
+    assert comparison.verdict == "slower"
+    assert "/cart makes 12 outgoing calls per request, was 1, from views.py:88" in text
+
+
+def test_what_only_the_newer_profiler_measures_is_unknown_in_the_baseline_and_no_change() -> None:
+    comparison, _ = compared(released([replace(CART, outgoing=12, queries=30), SEARCH, replace(MAIL, queue_ms=9000)]))
+
+    (cart,) = map(handler_document, comparison.handlers or ())
+    assert (cart["query_change"], cart["outgoing_call_change"], cart["left"]["outgoing_calls"]) == ("grew", None, None)
+
+
+def test_a_faster_task_that_waits_longer_in_its_queue_is_not_just_faster() -> None:
+    before = [CART, SEARCH, replace(MAIL, queue_ms=50)]
+
+    comparison, text = compared(released([CART, SEARCH, replace(MAIL, cpu_ms=17, queue_ms=10_000)], before))
+
+    (mail,) = map(handler_document, comparison.handlers or ())
+    assert (comparison.verdict, mail["queue_time_change"], mail["right"]["queue_ns"]) == ("changed", "grew", 1e10)
+    assert "waits 10000 ms in its queue, was 50" in text
+
+
+@pytest.mark.parametrize(("before_ms", "after_ms"), [(5, 90), (2000, 3500)])
+def test_a_small_change_of_the_time_in_the_queue_is_none(before_ms: float, after_ms: float) -> None:
+    before, after = ([CART, SEARCH, replace(MAIL, queue_ms=queue_ms)] for queue_ms in (before_ms, after_ms))
+
+    assert compared(released(after, before))[0].handlers == ()
+
+
 def scaled(factors: Sequence[float], wait_ms: float = 0) -> list[Route]:
     return [
         replace(one, cpu_ms=one.cpu_ms * factor, wait_ms=wait_ms) for one, factor in zip(ROUTES, factors, strict=True)
