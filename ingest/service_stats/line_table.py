@@ -15,7 +15,6 @@ from ingest.profiles.stacks.source_listings import listings_of_function
 from ingest.profiles.stacks.weighted_stacks import FunctionKey, WeightedStacks, function_key
 from ingest.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
 from ingest.releases.analysis.thresholds import MIN_WORK_FRACTION
-from ingest.releases.analysis.upgrades import Upgrade
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.stack_costs import (
     DESTINATION_FILE,
@@ -97,6 +96,11 @@ class LineCosts:
         return sum(cost.value for cost in self.costs if cost.kind.is_additive)
 
     @cached_property
+    def cpu(self) -> float:
+        """The CPU time."""
+        return self.part(CostKind.CPU)
+
+    @cached_property
     def main_kind(self) -> CostKind:
         """The kind with the largest sum."""
         return max((kind for kind in CostKind if kind.is_additive), key=self.part)
@@ -175,16 +179,27 @@ class LineRow(NamedTuple):
         """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
         return split_by_caller(self.before.stacks, self.now.stacks)
 
-    def growth(self, upgrades: Sequence[Upgrade]) -> tuple[Growth | None, list[SiteGrowth]]:
-        """Return what explains the row's growth, and the landmarks among the functions below it, outermost first."""
-        path = GrowthPath.between(self.before.stacks, self.now.stacks)
-        added = {kind: self.now.part(kind) - self.before.part(kind) for kind in CostKind}
-        is_work = added[CostKind.CPU] + added[CostKind.OTHER] >= MIN_WORK_FRACTION * (path.after - path.before)
-        if (growth := path.explained(upgrades, self.now.site != NO_SITE, is_work)) is None:
-            return None, []
-        entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
-        landmarks = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
-        return growth, [function for function in path.functions if function in landmarks]
+    @property
+    def has_more_work(self) -> bool:
+        """Whether the row's growth is CPU time rather than waiting. Waits for a core only show the host's load."""
+        now, before = (sum(cost.value for cost in side.costs if cost.reason is WaitReason.CORE) for side in self)
+        added = (self.now.total - now) - (self.before.total - before)
+        return self.now.cpu - self.before.cpu > max(0.0, MIN_WORK_FRACTION * added)
+
+    def growth_path(self) -> GrowthPath:
+        """Return the functions below the line in which it grew; in CPU time alone if it :attr:`has_more_work`."""
+        is_work = self.has_more_work
+        now, before = (
+            weighted_stacks(cost for cost in side.costs if cost.kind is CostKind.CPU or not is_work) for side in self
+        )
+        return GrowthPath.between(before, now)
+
+
+def landmarks(path: GrowthPath, growth: Growth) -> list[SiteGrowth]:
+    """Return the functions of a path that ``growth`` names or that enter a library, outermost first."""
+    entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
+    shown = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
+    return [function for function in path.functions if function in shown]
 
 
 def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:

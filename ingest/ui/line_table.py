@@ -9,6 +9,7 @@ from textwrap import dedent
 from typing import Any, Final
 
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.releases.analysis.growth import SiteGrowth, library_name
 from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
@@ -19,6 +20,7 @@ from ingest.service_stats.line_table import (
     LineCosts,
     LineRow,
     has_own_code,
+    landmarks,
     line_rows,
     time_parts,
 )
@@ -29,8 +31,6 @@ from ingest.ui.service_scope import ServiceScope
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
-#: The open row shows where it grew if that is this fraction of its value.
-_SHOWN_GROWTH: Final = 0.1
 #: A line that repeats a query or an outgoing call this often per call is marked as a possible N+1.
 _MANY_OPERATIONS: Final = 10
 #: By the file of their leaves, the costs with the number and with the time of operations.
@@ -71,8 +71,7 @@ class LineTable:
             "has_baseline": bool(before),
             "lacks_own_code": page.own_only and not has_own,
             "rows": [
-                {**self._row(row, most, least), **self._origins(row, least, row is opened), "is_open": row is opened}
-                for row in rows
+                {**self._row(row, most, least), **self._origins(row, rows), "is_open": row is opened} for row in rows
             ],
             "upgrades": describe_upgrades(self.upgrades),
             "totals": [self.shown(one) for one in totals],
@@ -110,19 +109,36 @@ class LineTable:
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
         }
 
-    def _origins(self, row: LineRow, least: float, is_open: bool) -> dict[str, Any]:
+    def _origins(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
         """Return the callers of a helper's line, and the functions below a line that grew."""
         if not self.scope.page.own_only or any(cost.line != row.shown.site for cost in row.shown.costs):
             return {}
-        added = row.now.total - row.before.total
-        has_grown = added >= least or (is_open and least < math.inf and added >= _SHOWN_GROWTH * row.now.total > 0)
-        growth, functions = row.growth(self.upgrades) if has_grown else (None, [])
         callers = row.by_caller()
         return {
-            "upgrade": growth.upgrade.title if growth and growth.upgrade else "",
-            "grown": [self._function(function, library_name(function.site)) for function in functions],
             "by_caller": [self._function(caller, caller.site.position) for caller in callers[:_MAX_CALLERS]],
             **({"callers": []} if callers else {}),
+            **self._growth(row, rows),
+        }
+
+    def _growth(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
+        is_work = row.has_more_work
+
+        def value(line: LineCosts) -> float:
+            return line.cpu if is_work else line.total
+
+        all_now, all_before = (sum(value(other[side]) for other in rows) for side in (0, 1))
+        least = _NOTABLE_SHARE * max(all_now, all_before)
+        if not all_before or value(row.now) - value(row.before) < least:
+            return {}
+        # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
+        is_clear = all_now - all_before >= least and value(row.now) >= _NOTABLE_FACTOR * value(row.before)
+        path = row.growth_path()
+        if (growth := path.explained(self.upgrades if is_clear else (), row.now.site != NO_SITE, is_work)) is None:
+            return {}
+        return {
+            "upgrade": growth.upgrade.title if growth.upgrade else "",
+            "grown_title": f"Where {'its CPU time' if is_work else 'it'} grew, outermost first",
+            "grown": [self._function(function, library_name(function.site)) for function in landmarks(path, growth)],
         }
 
     def _operations(self, row: LineRow, leaves: Sequence[LineRow], file: str) -> dict[str, Any]:
