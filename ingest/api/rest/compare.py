@@ -112,7 +112,7 @@ class ListedUpgradeResponse(UpgradeResponse):
     is_cause = serializers.BooleanField(help_text="Whether the added cost lies in this package.")
 
 
-class LineResponse(serializers.Serializer):
+class CauseLineResponse(serializers.Serializer):
     """A line of a function."""
 
     function = serializers.CharField()
@@ -138,11 +138,11 @@ class MemoryChangeResponse(serializers.Serializer):
     points = serializers.FloatField(help_text="The change in percent of `left_bytes`.")
 
 
-class LineCauseResponse(LineResponse):
+class LineCauseResponse(CauseLineResponse):
     """The line of application code or of a template that accounts for most of a change. Empty if there is none."""
 
     detail = serializers.CharField(help_text="The library function, SQL statement or exception class, if known.")
-    caller = LineResponse(allow_null=True, help_text="Set if the growth comes from one of the line's callers.")
+    caller = CauseLineResponse(allow_null=True, help_text="Set if the growth comes from one of the line's callers.")
     origin = FunctionGrowthResponse(
         allow_null=True, help_text="The function of `upgrade`, or else where new work begins, or else `deepest`."
     )
