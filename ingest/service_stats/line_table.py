@@ -199,7 +199,7 @@ def landmarks(path: GrowthPath, growth: Growth) -> list[SiteGrowth]:
     """Return the functions of a path that ``growth`` names or that enter a library, outermost first."""
     entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
     shown = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
-    return [function for function in path.functions if function in shown]
+    return [function for function in dict.fromkeys((*path.functions, growth.deepest)) if function in shown]
 
 
 def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:

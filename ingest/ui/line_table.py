@@ -31,6 +31,8 @@ from ingest.ui.service_scope import ServiceScope
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
 _NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
+#: An upgrade is blamed only for a line that grew by this factor.
+_BLAMED_FACTOR: Final = 1.25
 #: A line that repeats a query or an outgoing call this often per call is marked as a possible N+1.
 _MANY_OPERATIONS: Final = 10
 #: By the file of their leaves, the costs with the number and with the time of operations.
@@ -131,7 +133,7 @@ class LineTable:
         if not all_before or value(row.now) - value(row.before) < least:
             return {}
         # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
-        is_clear = all_now - all_before >= least and value(row.now) >= _NOTABLE_FACTOR * value(row.before)
+        is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
         path = row.growth_path()
         if (growth := path.explained(self.upgrades if is_clear else (), row.now.site != NO_SITE, is_work)) is None:
             return {}

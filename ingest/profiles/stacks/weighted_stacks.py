@@ -93,6 +93,12 @@ class WeightedStacks:
         mask = np.array(list(map(is_wanted, node_sites(self.index.symbols, own))), np.bool_)[inverse]
         return WeightedStacks(self.index, self.leaves[mask], self.values[mask])
 
+    def through(self, key: FunctionKey) -> WeightedStacks:
+        """Return the stacks that have a library function below their application code."""
+        stacks, functions, _ = _outermost_frames(self)
+        chosen = stacks[np.array([other == key for other, _ in self.index.functions[1]], np.bool_)[functions]]
+        return WeightedStacks(self.index, self.leaves[chosen], self.values[chosen])
+
 
 def function_totals(parts: Iterable[WeightedStacks]) -> dict[FunctionKey, FunctionTotal]:
     """Return the totals of the library functions between each stack's leaf and its application code or dispatcher."""

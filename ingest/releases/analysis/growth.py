@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from ingest.profiles.libraries import language_and_name, library_of
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
-from ingest.profiles.stacks.weighted_stacks import WeightedStacks, caller_totals, function_totals
+from ingest.profiles.stacks.weighted_stacks import WeightedStacks, caller_totals, function_key, function_totals
 from ingest.releases.analysis.thresholds import (
     MAX_SAME_LINE_MISMATCH,
     MIN_CAUSE_FRACTION,
@@ -52,7 +52,7 @@ class Growth(NamedTuple):
     """The library functions that explain a growth."""
 
     origin: SiteGrowth  #: the function of ``upgrade``, or else where new or grown work begins, or else ``deepest``
-    deepest: SiteGrowth  #: the deepest function that accounts for most of the growth
+    deepest: SiteGrowth  #: the deepest function that accounts for most of the growth, or of ``origin``
     upgrade: Upgrade | None = None  #: set if the growth is blamed on it
 
 
@@ -62,20 +62,19 @@ class GrowthPath(NamedTuple):
     functions: Sequence[SiteGrowth]
     before: float  #: of all these stacks
     after: float
+    #: The deepest function with most of the growth of the last one, of which it may be only a part.
+    innermost: SiteGrowth | None = None
 
     @classmethod
     def between(cls, before: Sequence[WeightedStacks], after: Sequence[WeightedStacks]) -> GrowthPath:
         """Compare two sets of stacks. The path is empty unless they grew."""
         old_total, new_total = (sum(part.total for part in side) for side in (before, after))
-        if new_total <= old_total:
+        if not (functions := _majorities(before, after)):
             return cls([], old_total, new_total)
-        old, new = function_totals(before), function_totals(after)
-        functions = (
-            SiteGrowth(CallSite(key[0], total.file, 0), old[key].value if key in old else 0.0, total.value)
-            for key, total in sorted(new.items(), key=lambda item: (item[1].depth, item[0]))
-        )
-        least = MIN_CAUSE_FRACTION * (new_total - old_total)
-        return cls([function for function in functions if function.added > least], old_total, new_total)
+        key = function_key(*functions[-1].site[:2])
+        inner = _majorities(*([part.through(key) for part in side] for side in (before, after)))
+        is_deeper = bool(inner) and inner[-1].site != functions[-1].site
+        return cls(functions, old_total, new_total, inner[-1] if is_deeper else None)
 
     def explained(self, upgrades: Sequence[Upgrade], is_own_call: bool, is_work: bool) -> Growth | None:
         """Return the functions to name, and the upgrade to blame. Return None if the path is empty.
@@ -88,10 +87,14 @@ class GrowthPath(NamedTuple):
         new_at = next((at for at, function in enumerate(self.functions) if function.is_new), None)
         for suspect in self._suspects(new_at, is_own_call, is_work):
             if upgrade := upgrade_of(suspect.site.file, upgrades):
-                return Growth(suspect, self.functions[-1], upgrade)
+                return self._growth(suspect, upgrade)
         if not is_own_call:
-            return Growth(self._steepest if new_at is None else self.functions[new_at], self.functions[-1])
-        return Growth(self.functions[new_at or -1], self.functions[-1])
+            return self._growth(self._steepest if new_at is None else self.functions[new_at], None)
+        return self._growth(self.functions[new_at or -1], None)
+
+    def _growth(self, origin: SiteGrowth, upgrade: Upgrade | None) -> Growth:
+        last = self.functions[-1]
+        return Growth(origin, (self.innermost or last) if origin == last else last, upgrade)
 
     @property
     def _steepest(self) -> SiteGrowth:
@@ -120,6 +123,19 @@ class GrowthPath(NamedTuple):
         if rest_growth >= MIN_SHARED_GROWTH_FRACTION * deepest.added / deepest.before:
             return []  # more calls, more data or a slower machine
         return self.functions[::-1] if is_own_call else [self._steepest, deepest]
+
+
+def _majorities(before: Sequence[WeightedStacks], after: Sequence[WeightedStacks]) -> list[SiteGrowth]:
+    """Return the functions that have most of the growth of some stacks, outermost first."""
+    added = sum(part.total for part in after) - sum(part.total for part in before)
+    if added <= 0:
+        return []
+    old, new = function_totals(before), function_totals(after)
+    functions = (
+        SiteGrowth(CallSite(key[0], total.file, 0), old[key].value if key in old else 0.0, total.value)
+        for key, total in sorted(new.items(), key=lambda item: (item[1].depth, item[0]))
+    )
+    return [function for function in functions if function.added > MIN_CAUSE_FRACTION * added]
 
 
 def library_name(site: CallSite) -> str:

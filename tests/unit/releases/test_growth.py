@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from random import Random
@@ -68,6 +69,16 @@ def test_a_library_is_blamed_for_work_that_it_adds_in_another_one() -> None:
 
     assert "quote (views.py:11), which calls get. client 1.0 → 2.0: connect adds 3" in result["sentence"]
     assert result["sentence"].endswith("mostly in load_certificates (models).")
+
+
+def test_a_function_with_part_of_the_growth_is_followed_to_most_of_that_part() -> None:
+    def site(*cpu_ms: int) -> list[Work]:
+        stacks = "client:get client:resolve client:find", "client:get client:resolve", "client:get client:check"
+        return [SEND, *(replace(SEND, cpu_ms=ms, below=below) for ms, below in zip(cpu_ms, stacks, strict=True))]
+
+    sentence = verdict(site(2, 2, 2), site(42, 27, 37))["sentence"]
+
+    assert re.search(r"resolve \(client\) adds [67]\d ms of CPU per request, mostly in find \(client\)", sentence)
 
 
 def test_a_new_round_trip_of_a_library_is_blamed_on_its_upgrade() -> None:
