@@ -15,7 +15,7 @@ from django.utils.module_loading import import_string
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from ingest.jit import compilation
-from phlareweb.config.checks import reject_bad_environment, warn_of_open_ports
+from phlareweb.config.checks import log_warnings, reject_bad_environment
 from phlareweb.up.launch import die_with_parent
 from phlareweb.up.preload import rarely_collect
 from phlareweb.web.base_path import BasePath
@@ -43,7 +43,7 @@ if settings.ROLE == "web" and compilation.progress() is not None:
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
-    warn_of_open_ports()
+    log_warnings()
     import_string("ingest.wiring.health_status.get_health_watch")()  # starts the background health checks
     if settings.GRPC_PORT:
         # Imported only if enabled, because the gRPC library takes 19 MB.

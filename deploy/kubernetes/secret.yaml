@@ -1,5 +1,5 @@
 # A template: set the values in an overlay, or omit this file and create the Secret with your secret manager.
-# No process starts until the key and both tokens are replaced, for example by the output of: openssl rand -hex 32
+# No process starts with this key, and these tokens are not accepted. Make your own with: openssl rand -hex 32
 apiVersion: v1
 kind: Secret
 metadata:

@@ -45,8 +45,10 @@ def open_to_others(bind: str, access_enabled: bool) -> Problem | None:
     )
 
 
-def warn_of_open_ports() -> None:
-    """Log the open-port warnings in a server process, where system checks do not run."""
+def log_warnings() -> None:
+    """Log ignored settings and open ports in a server process, where system checks do not run."""
+    for problem in settings.PHLARE_ENVIRONMENT.problems:
+        log.warning("setting_ignored", problem=problem.message, hint=problem.hint)
     for problem in _open_ports():
         log.warning("open_to_others", problem=problem.message, hint=problem.hint)
 
@@ -71,12 +73,12 @@ def reject_bad_environment(environment: Environment) -> None:
 
     Server processes call this at startup, because system checks do not run in them.
     """
-    if environment.problems:
+    if not all(problem.id.is_warning for problem in environment.problems):
         sys.exit("\n".join(_lines(environment.problems)))
 
 
 def _message(problem: Problem) -> CheckMessage:
-    kind = Warning if problem.id.startswith("phlare.W") else Error
+    kind = Warning if problem.id.is_warning else Error
     return kind(problem.message, hint=problem.hint or None, id=str(problem.id))
 
 

@@ -1,4 +1,4 @@
-"""Reads the signing key and the operator's tokens, and rejects the placeholders of the deployment templates."""
+"""Reads the signing key and the operator's tokens, and never uses a deployment template's placeholder."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def credentials(env: Environment, data_dir: Path, *, needs_admin_token: bool) ->
     token = configured_token or (admin_token(data_dir) if needs_admin_token else "")
     # Stored secrets are checked too, because a restored backup has the values that the server used.
     return Credentials(
-        _unless_placeholder(env, "PHLARE_SECRET_KEY", key) or secrets.token_urlsafe(),
+        _unless_placeholder(env, "PHLARE_SECRET_KEY", key, ProblemId.PLACEHOLDER_KEY) or secrets.token_urlsafe(),
         # If the data directory is not writable, the web process runs without an admin token.
         "" if isinstance(token, DataDirUnusable) else _unless_placeholder(env, "PHLARE_ADMIN_TOKEN", token),
         not configured_token,
@@ -40,10 +40,13 @@ def credentials(env: Environment, data_dir: Path, *, needs_admin_token: bool) ->
     )
 
 
-def _unless_placeholder(env: Environment, variable: str, secret: str) -> str:
+def _unless_placeholder(
+    env: Environment, variable: str, secret: str, problem: ProblemId = ProblemId.PLACEHOLDER_TOKEN
+) -> str:
+    """Return ``secret``, or "" for a placeholder. A server can run without a token, but not without a shared key."""
     if secret not in PLACEHOLDERS:
         return secret
-    message = f"{variable} is a published placeholder from the deployment templates."
+    message = f"{variable} is a published placeholder from the deployment templates, so it is not accepted."
     hint = f"Set {variable} to the output of `openssl rand -hex 32`, with the same value in all processes."
-    env.problems.append(Problem(ProblemId.PLACEHOLDER, variable, message, hint))
+    env.problems.append(Problem(problem, variable, message, hint))
     return ""

@@ -49,9 +49,16 @@ class ProblemId(StrEnum):
     CONFLICT = "phlare.E009"
     DATA_DIR_UNUSABLE = "phlare.E010"
     NOT_A_TOKEN = "phlare.E011"
-    PLACEHOLDER = "phlare.E012"
+    PLACEHOLDER_KEY = "phlare.E012"
     UNKNOWN_VARIABLE = "phlare.W001"
     OPEN_TO_OTHERS = "phlare.W002"
+    PLACEHOLDER_TOKEN = "phlare.W003"
+
+    @property
+    def is_warning(self) -> bool:
+        """Whether a server may start despite the problem."""
+        return self.startswith("phlare.W")
+
     DOUBTFUL_VALUE = "phlare.W003"
 
 

@@ -1,5 +1,4 @@
 // The table of what changed and why, shown above the comparison, and the statistical significance of changes.
-import { handlerTitle } from './alert_presets.js';
 import { percent, quantity } from './format.js';
 import { element, getJson } from './page.js';
 
@@ -11,10 +10,15 @@ const time = (value) => quantity(value, 'nanoseconds');
  * prefers causes in the same order.
  */
 const MEASURES = [
-  ['failure_change', 'failed calls', 'failure_rate', percent], ['query_change', 'queries per call', 'queries', quantity], ['sql_time_change', 'SQL time per call', 'sql_ns', time],
+  ['failure_change', 'failed calls', 'failure_rate', percent], ['query_change', 'queries per call', 'queries', quantity],
+  ['outgoing_call_change', 'outgoing calls per call', 'outgoing_calls', quantity], ['sql_time_change', 'SQL time per call', 'sql_ns', time],
+  ['outgoing_time_change', 'outgoing time per call', 'outgoing_ns', time], ['queue_time_change', 'time in the queue', 'queue_ns', time],
   ['duration_change', 'mean duration', 'duration_ns', time], ['cpu_change', 'CPU per call', 'cpu_ns', time],
 ];
-const causeDetail = ({ file, line, detail }) => [file && `${file.split('/').pop()}:${line}`, detail].filter(Boolean).join(', ');
+const position = ({ file, line }) => `${file.split('/').pop()}:${line}`;
+const causeDetail = ({ caller, upgrade, detail, ...site }) => [
+  site.file && position(site), caller && `called from ${position(caller)}`, detail, upgrade && `${upgrade.package} ${upgrade.left} → ${upgrade.right}`,
+].filter(Boolean).join(', ');
 
 /**
  * Classify functions by a response of /api/v1/compare. Functions that it does not list are classified by size.
@@ -33,9 +37,9 @@ export function judgement({ findings, smallest_change_points: least }) {
  * @returns {{what: string, measure: string, before: string, after: string, cause: string, detail: string}[]} `cause` is a function or empty
  */
 export function changeRows({ handlers = [], findings }) {
-  const ofHandlers = handlers.flatMap(({ label, name, method, variant, left, right, is_new: isNew, cause, ...changes }) => (
+  const ofHandlers = handlers.flatMap(({ name, method, variant, left, right, is_new: isNew, cause, ...changes }) => (
     MEASURES.filter(([change]) => changes[change]).map(([, measure, field, shown], row) => ({
-      what: name ? handlerTitle({ [label]: name, method, variant }) || name : 'All calls', measure, before: isNew ? 'no calls' : shown(left[field]), after: shown(right[field]),
+      what: [method, name, variant && `(${variant})`].filter(Boolean).join(' ') || 'All calls', measure, before: isNew ? 'no calls' : shown(left[field]), after: shown(right[field]),
       cause: (!row && cause?.function) || '', detail: !row && cause ? causeDetail(cause) : '',
     }))));
   const named = new Set(ofHandlers.map(({ cause }) => cause));

@@ -24,13 +24,13 @@ test('runtime functions are recognized by name, and JVM functions only in Java p
 
 test('each changed measure of a route is a row, and a cause is named once', () => {
   const handlers = [{
-    label: 'route', name: '/cart', method: 'GET', duration_change: 'grew', query_change: 'grew', cpu_change: null, cause: { function: 'load', file: 'shop/cart.py', line: 7, detail: 'SELECT ?' },
+    label: 'route', name: '/cart', method: 'GET', duration_change: 'grew', query_change: 'grew', cpu_change: null, cause: { function: 'load', file: 'shop/cart.py', line: 7, detail: 'SELECT ?', caller: { file: 'a.py', line: 2 }, upgrade: { package: 'orm', left: '1', right: '2' } },
     left: { duration_ns: 5e6, queries: 2 }, right: { duration_ns: 18.001e9, queries: 40 },
   }];
   const shares = { is_cause: true, left_share: 0.1, right_share: 0.4, callers: ['main'] };
   const findings = [finding('load', shares), finding('render', shares), finding('parse', { ...shares, within: { caller: 'read', left_share: 0.2, right_share: 0.5 } }), finding('main', {})];
   assert.deepEqual(changeRows({ handlers, findings }).map((row) => Object.values(row).join('|')), [
-    'GET /cart|queries per call|2|40|load|cart.py:7, SELECT ?', 'GET /cart|mean duration|5 ms|18 s||',
+    'GET /cart|queries per call|2|40|load|cart.py:7, called from a.py:2, SELECT ?, orm 1 → 2', 'GET /cart|mean duration|5 ms|18 s||',
     'All code|share|10.0 %|40.0 %|render|called from main', 'read|share|20.0 %|50.0 %|parse|',
   ]);
 });

@@ -105,6 +105,7 @@ def test_the_manuals_commands_start_every_role_by_hand(installation: Installatio
         "PHLARE_REDIS_URL": f"redis://127.0.0.1:{redis_port}/0",
         "PHLARE_REPLICATION_FACTOR": "1",
         "PHLARE_GRPC_PORT": "0",
+        "TMPDIR": str(tmp_path),
     }
     with ExitStack() as stack:
 
