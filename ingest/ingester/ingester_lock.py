@@ -28,10 +28,10 @@ VERSION_FILE: Final = "oldest_version"
 OLDEST_VERSION: Final = "0.9.0"
 
 _GUARD_README: Final = f"""\
-This folder stops phlareweb 0.9.0 and earlier, because the ingester has data that is not uploaded yet.
+This folder stops phlareweb 0.9.0 and earlier, because an ingester has data that is not uploaded yet.
 Releases before {OLDEST_VERSION} would delete that data. Start the later release and stop it with
 PHLARE_FLUSH_ON_SHUTDOWN=1, which uploads the data and removes this folder.
-To start {OLDEST_VERSION} itself, you can simply delete this folder.
+To start {OLDEST_VERSION} itself, you can simply delete this folder and each ingesters/ID/lock.
 """
 
 
@@ -40,6 +40,21 @@ def check_directory(directory: Path, version: str) -> None:
     with suppress(FileNotFoundError):
         oldest = (directory / VERSION_FILE).read_text(encoding="ascii", errors="replace").strip()
         check_version(f"The directory {directory}", oldest, version)
+
+
+def is_guarded(directory: Path) -> bool:
+    """Return whether releases up to 0.9.0 are kept out of an ingester's directory."""
+    return (directory / LOCK_NAME).is_dir()
+
+
+def write_guard(path: Path) -> None:
+    """Replace a file that releases up to 0.9.0 open at startup with a folder that explains their failure."""
+    with suppress(OSError):
+        if not path.is_dir():
+            path.unlink(missing_ok=True)
+            path.mkdir()
+            fsync_dir(path.parent)
+            (path / "README").write_text(_GUARD_README, encoding="ascii")
 
 
 class IngesterLock:
@@ -81,8 +96,4 @@ class IngesterLock:
 
     def _add_guard(self) -> None:
         if not self._guard.is_dir() and self._is_guard_enabled():
-            with suppress(OSError):
-                self._guard.unlink(missing_ok=True)
-                self._guard.mkdir()
-                fsync_dir(self._directory)
-                (self._guard / "README").write_text(_GUARD_README, encoding="ascii")
+            write_guard(self._guard)

@@ -84,7 +84,7 @@ class Options:
     @property
     def web_log_config(self) -> Path:
         """The web server's logging configuration."""
-        return self.run_dir / "web-logging.json"
+        return self.run_dir / "logging.json"
 
     @property
     def url(self) -> str:

@@ -24,10 +24,10 @@ from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
 from ingest.adapters.catalogue.identity_records import read_pairing
-from ingest.adapters.catalogue.storage_format import is_upgrade_finished
+from ingest.adapters.catalogue.storage_format import is_guard_enabled, is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.database_version import reject_newer_database
-from ingest.ingester.ingester_lock import check_directory
+from ingest.ingester.ingester_lock import check_directory, is_guarded, write_guard
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
@@ -121,7 +121,7 @@ class Command(BaseCommand):
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
-        with _lock(options.run_dir):
+        with _lock(options.run_dir), _guard(options):
             if (why := _why_not_free(options.bind, options.port)) is not None:
                 raise CommandError(
                     f"Cannot listen on {options.bind}, port {options.port}: {why}. Choose another with --port."
@@ -315,6 +315,22 @@ def _lock(run_dir: Path) -> Iterator[None]:
         file.write(f"{os.getpid()}\n")
         file.flush()
         yield
+
+
+@contextmanager
+def _guard(options: Options) -> Iterator[None]:
+    """Stop ``up`` of releases up to 0.9.0 for as long as an ingester's directory stops their ingesters.
+
+    It would otherwise run its worker on the data, and restart its ingesters for ever.
+    """
+    path = options.run_dir / "web-logging.json"  # they write this file before they start a process
+    if options.redis_command or is_guard_enabled():
+        write_guard(path)
+    try:
+        yield
+    finally:
+        if not any(map(is_guarded, options.data_dir.glob("ingesters/*/"))):
+            shutil.rmtree(path, ignore_errors=True)
 
 
 def _why_not_free(bind: str, port: int) -> str | None:

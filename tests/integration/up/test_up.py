@@ -113,7 +113,10 @@ def test_up_becomes_ready_and_stops_web_then_ingesters_then_redis(start):
     assert len(token.read_text().strip()) >= 50
     assert up.get("/ready") == 200
     children = up.processes()
+    guards = [token.parent / name for name in ("run/web-logging.json", "ingesters/ingester-0/lock")]
+    assert all(map(Path.is_dir, guards)), "releases up to 0.9.0 cannot start after a crash"
     assert up.stop() == 0, up.text()
+    assert not any(map(Path.is_dir, guards))
     assert psutil.wait_procs(children, timeout=5)[1] == []
     ends = [up.text().index(sign) for sign in ("Granian shutdown", "ingester_stopped", "Received SIGTERM")]
     assert ends == sorted(ends)
