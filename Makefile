@@ -141,8 +141,8 @@ $(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
 cpython-tests: $(VENV)/dev.stamp  ## Run CPython's own tests with and without the profiler, e.g. ARGS="--python python3.13 gc sys"
 	$(BIN)/python -m tests.cpython $(ARGS)
 
-wheels: $(VENV)/wheels.stamp  ## Build and check wheels for glibc and musl on x86-64 and AArch64, into build/wheels
-	$(BIN)/python deploy/wheels/build_wheels.py build/wheels
+wheels: $(VENV)/wheels.stamp $(VENV)/dev.stamp  ## Build wheels for glibc and musl on x86-64 and AArch64, and one with the server's kernels, into build/wheels
+	$(BIN)/python -m deploy.wheels.build_wheels build/wheels
 
 $(VENV)/wheels.stamp: deploy/wheels/requirements.txt | $(VENV)/bin/pip
 	@cmp -s $< $@ || { $(INSTALL) -r $<; }

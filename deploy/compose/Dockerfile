@@ -29,14 +29,11 @@ RUN python -m compileall -q phlareweb ring ingest
 # The name by which messages and the manual refer to manage.py.
 RUN chmod +x manage.py && ln -s /opt/phlareweb/manage.py /opt/venv/bin/phlareweb
 
-# Kernels are compiled below for any processor of this architecture. Compiled for the build machine's processor, they
-# would be compiled again at each start of a container on another model.
 ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
     PYTHONUNBUFFERED=1 \
     PHLARE_LOG_FORMAT=json \
     PHLARE_DATA_DIR=/var/lib/phlareweb \
     NUMBA_CACHE_DIR=/var/cache/phlareweb/kernels \
-    NUMBA_CPU_NAME=generic \
     MALLOC_ARENA_MAX=2 \
     MALLOC_MMAP_THRESHOLD_=524288 \
     MALLOC_TRIM_THRESHOLD_=4194304

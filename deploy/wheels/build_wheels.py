@@ -1,6 +1,8 @@
-"""Builds and checks the abi3 wheels for glibc and musl on x86-64 and AArch64: ``build_wheels.py FOLDER``.
+"""Builds and checks the abi3 wheels for glibc and musl on x86-64 and AArch64, into the folder ``FOLDER``.
 
 Zig cross-compiles the extension, so any 64-bit Linux machine builds all four without a container or an emulator.
+``FOLDER/server`` gets one more wheel, with compiled kernels and bundled scripts. Numba cannot cross-compile, so that
+wheel is for the architecture and the Python that run this script.
 """
 
 from __future__ import annotations
@@ -15,6 +17,9 @@ import sysconfig
 import tempfile
 from importlib.resources import files
 from pathlib import Path
+
+from ingest.jit import kernel_cache
+from phlareweb.web.bundling import write_bundles
 
 ROOT = Path(__file__).resolve().parents[2]
 #: Zig's target for each platform tag.
@@ -78,6 +83,30 @@ def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path
     return wheel
 
 
+def add_prebuilt(server: Path) -> None:
+    """Add this checkout's compiled kernels and bundled scripts to the server's folder in a package."""
+    subprocess.run([sys.executable, "manage.py", "compile_kernels"], cwd=ROOT, check=True)
+    for module in kernel_cache.kernel_modules():
+        if (cached := kernel_cache.folder(kernel_cache.source_file(module))) is None:
+            sys.exit("No folder for the kernel cache is writable: set NUMBA_CACHE_DIR.")
+        shutil.copytree(cached, server / kernel_cache.SHIPPED / cached.name, ignore=shutil.ignore_patterns("*.tmp*"))
+    write_bundles(server / "static", server / "prebuilt" / "bundles")
+
+
+def build_server_wheel(wheel: Path, output: Path) -> Path:
+    """Add the kernels and the bundles to a copy of ``wheel``, and write it to the empty folder ``output``."""
+    with tempfile.TemporaryDirectory() as folder:
+        run_tool("wheel", "unpack", "--dest", folder, wheel)
+        [unpacked] = Path(folder).iterdir()
+        add_prebuilt(unpacked / "phlareweb" / "server")
+        [metadata] = unpacked.glob("*.dist-info/WHEEL")
+        python = f"cp{sys.version_info.major}{sys.version_info.minor}"
+        metadata.write_text(metadata.read_text().replace("cp311-abi3", f"{python}-{python}"))
+        run_tool("wheel", "pack", "--dest-dir", output, unpacked)
+    [built] = output.iterdir()
+    return built
+
+
 def main(output: Path) -> None:
     """Build each wheel from a fresh copy of the source distribution, so that no other target's files get into it."""
     output.mkdir(parents=True, exist_ok=True)
@@ -88,6 +117,10 @@ def main(output: Path) -> None:
         headers = copy_headers(folder / "include")
         for platform in TARGETS:
             print(shutil.copy(build_wheel(sdist, headers, platform, folder / platform), output), flush=True)
+        [own] = (folder / f"manylinux_2_17_{os.uname().machine}").glob("*.whl")
+        (folder / "server").mkdir()
+        (output / "server").mkdir(exist_ok=True)
+        print(shutil.copy(build_server_wheel(own, folder / "server"), output / "server"))
 
 
 if __name__ == "__main__":

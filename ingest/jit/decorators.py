@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import numba
+from numba.core.codegen import JITCPUCodegen
 from numba.extending import overload
 from numba.np import arrayobj
 
@@ -27,6 +28,12 @@ Kernel = TypeVar("Kernel", bound=Callable[..., Any])
 _config: Any = numba.config
 _njit: Any = numba.njit
 _types: Any = numba.types
+
+# Setting numba.config would not last: numba reloads it whenever the environment changes.
+_codegen: Any = JITCPUCodegen
+_CPU_NAME, _CPU_FEATURES = kernel_cache.processor()
+_codegen._get_host_cpu_name = lambda _self: _CPU_NAME
+_codegen._get_host_cpu_features = lambda _self: _CPU_FEATURES
 
 
 def kernel(function: Kernel) -> Kernel:

@@ -1,8 +1,9 @@
 """Finds cached and missing kernels. Does not import numba, because that import takes a second.
 
 Each kernel module has a cache directory that is named after a hash. The hash covers the module's source, all project
-files that the module imports directly or indirectly, and the compiler versions. Stale code is therefore never loaded.
-Unrelated changes cause no recompilation, and several checkouts can share the cache.
+files that the module imports directly or indirectly, the compiler versions and the target. Stale code is therefore
+never loaded. Unrelated changes cause no recompilation, and several checkouts can share the cache. The server's wheel
+ships such directories, which are copied into the cache on first use.
 """
 
 from __future__ import annotations
@@ -14,20 +15,23 @@ import platform
 import re
 import shutil
 import sys
+import threading
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
 _ROOT = Path(__file__).resolve().parents[2]
+#: The folder of the shipped cache directories, relative to the server's files.
+SHIPPED = "prebuilt/kernels"
+#: The file that marks a cache directory as complete.
+_MARK = "compiled"
 _PACKAGES = ("ingest", "ring")
 _LATER = ("ingest.promql.", "ingest.metrics.", "ingest.profiles.formats.", "ingest.storage.merge.")
 _COMPILER = ("numba", "llvmlite", "numpy")
 #: Matches ``from a.b import (c, d)`` and ``import a.b``. Parsing the files instead would cost every process a second.
 _IMPORT = re.compile(r"^[ \t]*(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
 _COMMENT = re.compile(r"#.*")
-#: The lines of /proc/cpuinfo that determine the target instruction set.
-_PROCESSOR = re.compile(r"^(?:cpu family|model|flags|Features|CPU \w+)\s*:.*", re.MULTILINE)
-_PROCESSOR_BYTES = 16 * 1024
 #: A warm-up deletes cache directories that have not been used for this long.
 _FORGET_AFTER_SECONDS = 30 * 24 * 3600
 
@@ -74,7 +78,19 @@ def root() -> Path | None:
 def folder(file: Path) -> Path | None:
     """Return the cache directory for a file's kernels, or None if caching is unavailable."""
     top = root()
-    return None if top is None else top / content_key(file)
+    if top is None:
+        return None
+    _seed(place := top / content_key(file))
+    return place
+
+
+def processor() -> tuple[str, str]:
+    """Return LLVM's name and features of the target processor.
+
+    The default runs on every processor of the architecture, so that the code can be shipped. It is as fast as code
+    for the host's processor.
+    """
+    return os.environ.get("NUMBA_CPU_NAME") or "generic", os.environ.get("NUMBA_CPU_FEATURES", "")
 
 
 def missing(modules: Iterable[str]) -> list[str]:
@@ -110,7 +126,7 @@ def remove_unused_caches() -> None:
 
 @cache
 def content_key(file: Path) -> str:
-    """Return a hash of ``file``, the project files that it depends on, and the compiler versions."""
+    """Return a hash of ``file``, the project files that it depends on, the compiler versions and the target."""
     digest = hashlib.sha256(_compiler().encode())
     for path in sorted(_dependencies(file)):
         digest.update(path.relative_to(_ROOT).as_posix().encode() + b"\0" + _source(path) + b"\0")
@@ -128,31 +144,30 @@ def _is_writable(path: Path) -> bool:
 
 def _mark(module: str) -> Path | None:
     place = folder(source_file(module))
-    return None if place is None else place / f"compiled.{_target()}"
+    return None if place is None else place / _MARK
 
 
 @cache
-def _target() -> str:
-    """Return a hash of the interpreter and CPU. numba also separates targets within one cache directory."""
-    chosen = [os.environ.get(name, "") for name in ("NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES")]
-    words = [sys.implementation.cache_tag, platform.system(), platform.machine(), *chosen]
-    if not chosen[0]:
-        words += _processor()
-    return hashlib.sha256("\0".join(map(str, words)).encode()).hexdigest()[:16]
+def _seed(place: Path) -> None:
+    """Add the shipped files that a cache directory lacks. Several processes may do so at once.
 
-
-def _processor() -> list[str]:
-    try:
-        with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
-            first, _, _ = file.read(_PROCESSOR_BYTES).partition("\n\n")
-    except OSError:
-        return []  # not Linux: rely on the machine type alone
-    return _PROCESSOR.findall(first)
+    They are copied, because numba also writes to the directory. If that fails, the kernels are compiled instead.
+    """
+    shipped = _ROOT / SHIPPED / place.name
+    with suppress(OSError):
+        # An index (.nbi) refers to code (.nbc), and the mark promises both.
+        for source in sorted(shipped.iterdir(), key=lambda path: (path.name.startswith(_MARK), path.suffix)):
+            if not (place / source.name).exists():
+                place.mkdir(parents=True, exist_ok=True)
+                draft = place / f"{source.name}.{os.getpid()}.{threading.get_ident()}.tmp"
+                shutil.copyfile(source, draft)
+                draft.replace(place / source.name)
 
 
 @cache
 def _compiler() -> str:
-    return " ".join(f"{package} {importlib.metadata.version(package)}" for package in _COMPILER)
+    versions = [f"{package} {importlib.metadata.version(package)}" for package in _COMPILER]
+    return " ".join([*versions, sys.implementation.cache_tag, platform.system(), platform.machine(), *processor()])
 
 
 def _dependencies(file: Path) -> set[Path]:

@@ -30,7 +30,7 @@ class Unfinished:
 
     def __init__(self, cache: Path, module: str) -> None:
         self._folder = cache / kernel_cache.content_key(kernel_cache.source_file(module))
-        for mark in self._folder.glob("compiled.*"):
+        for mark in self._folder.glob("compiled"):
             mark.unlink()
         self._indexes = {path: path.read_bytes() for path in self._folder.glob("*.nbi")}
         for path in self._indexes:
@@ -39,7 +39,7 @@ class Unfinished:
 
     @property
     def is_compiled(self) -> bool:
-        return any(self._folder.glob("compiled.*"))
+        return any(self._folder.glob("compiled"))
 
     def finish(self) -> None:
         """Restore the files, and feed any reader that is blocked on a pipe."""

@@ -150,14 +150,14 @@ class Installation:
         return done.stdout
 
     @contextmanager
-    def up(self, *arguments: str) -> Iterator[None]:
+    def up(self, *arguments: str, **variables: str) -> Iterator[None]:
         """Run ``phlareweb up`` for the duration of the block."""
         log = self.folder / "up.log"
         with log.open("wb") as output:
             process = subprocess.Popen(
                 [str(self.bin / "phlareweb"), "up", f"--port={self.port}", "--grpc-port=0", *arguments],
                 cwd=self.folder,
-                env=self.environment,
+                env=self.environment | variables,
                 stdout=output,
                 stderr=subprocess.STDOUT,
             )

@@ -25,6 +25,10 @@ def test_a_kernel_is_compiled_once_for_all_constants_that_others_give_it() -> No
     assert doubled.signatures == [(numba.types.int64,)]
 
 
+def test_kernels_are_compiled_for_any_processor() -> None:
+    assert doubled.targetctx.codegen().magic_tuple()[1:] == ("generic", "")
+
+
 def test_an_array_is_copied_only_over_one_of_its_size() -> None:
     target = np.zeros(3)
     copied_to_the_front(np.ones(2), target)

@@ -66,7 +66,7 @@ def use(monkeypatch, sources: Path) -> None:
 
 
 def forget() -> None:
-    for name in ("root", "content_key", "imported_files", "_source", "_target"):
+    for name in ("root", "content_key", "imported_files", "_source", "_compiler", "_seed"):
         getattr(kernel_cache, name).cache_clear()
 
 
@@ -94,9 +94,23 @@ def test_only_dependencies_make_a_kernel_stale(project, changed, missing):
     assert kernel_cache.missing([MODULE]) == missing
 
 
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_shipped_kernels_fill_an_empty_cache_unless_they_are_stale(project, is_stale):
+    kernel_cache.mark_compiled(MODULE)
+    folder = kernel_cache.folder(kernel_cache.source_file(MODULE))
+    (folder / "sums.nbc").write_bytes(b"code")
+    shutil.copytree(folder.parent, project / kernel_cache.SHIPPED)
+    shutil.rmtree(folder)
+    if is_stale:
+        (project / "ingest/limits.py").write_text("MAX_ROWS = 4\n")
+    forget()
+    assert kernel_cache.missing([MODULE]) == [MODULE] * is_stale
+    assert [path.read_bytes() for path in folder.parent.glob("*/*.nb*")] == [b"code"] * (not is_stale)
+
+
 def test_each_processor_and_cache_folder_has_separate_kernels(project, monkeypatch):
     kernel_cache.mark_compiled(MODULE)
-    monkeypatch.setenv("NUMBA_CPU_NAME", "generic")
+    monkeypatch.setenv("NUMBA_CPU_NAME", "znver3")
     forget()
     assert kernel_cache.missing([MODULE]) == [MODULE]
     monkeypatch.delenv("NUMBA_CPU_NAME")

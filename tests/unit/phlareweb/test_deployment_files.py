@@ -126,7 +126,7 @@ def test_every_process_gets_the_time_it_needs_to_stop(name: str, seconds: float 
 
 
 def all_files() -> list[Path]:
-    return sorted(path for path in DEPLOY.rglob("*") if path.is_file())
+    return sorted(path for path in DEPLOY.rglob("*") if path.is_file() and path.suffix != ".pyc")
 
 
 @pytest.mark.parametrize("file", [pytest.param(file, id=str(file.relative_to(DEPLOY))) for file in all_files()])
