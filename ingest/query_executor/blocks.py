@@ -48,12 +48,14 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
     ):
         return execute_read(request, blocks, damaged)
     selections = {selection.part_id: selection for selection in request.parts}
-    replies, counter = [], SeriesCounter(request)
+    replies, counter = list[ReadReply](), SeriesCounter(request)
     for block in blocks:
         check_wanted()
         selection = selections.pop(block.part_id, None)
         if names_parts and selection is None:
             continue
+        if replies and 0 < request.limit <= len(replies[-1].series) + len(replies[-1].strings):
+            break
         parts = [] if selection is None else [selection]
         replies.append(_execute_cached(block, msgspec.structs.replace(request, parts=parts, blocks=[])))
         try:

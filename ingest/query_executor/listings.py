@@ -12,12 +12,14 @@ from ingest.profiles.stacks.columns import I64, Labels
 from ingest.query_executor.messages import LabelCardinality, ReadOp, ReadReply, ReadRequest, encode_labels
 from ingest.query_executor.series_limit import check_series, check_values
 from ingest.storage.parts.cancellation import check_wanted
-from ingest.storage.parts.grouping import distinct, sum_by
+from ingest.storage.parts.grouping import sum_by
 from ingest.storage.parts.part import Part
-from ingest.storage.parts.series_table import Series, group_series
+from ingest.storage.parts.series_table import Series, group_rows_by, group_series
 
 #: Series per batch. Python objects are built for at most this many between two checks of the limits.
 BATCH_SERIES: Final = 1 << 15
+#: To count values, this multiple of ``min_values`` of a service's label sets is decoded in each part.
+_EXAMINED_FACTOR: Final = 4
 
 
 class Listing:
@@ -41,11 +43,12 @@ class Listing:
     def add(self, table: Series, series: I64) -> None:
         """List these series. Raises TooManySeriesError and QueryCancelledError."""
         request = self._request
-        for start in range(0, len(series), BATCH_SERIES):
+        size = min(max(request.limit or BATCH_SERIES, BATCH_SERIES // 4), BATCH_SERIES)
+        for start in range(0, len(series), size):
             if self.is_full:
                 return
             check_wanted()
-            batch = series[start : start + BATCH_SERIES]
+            batch = series[start : start + size]
             if request.op is ReadOp.LABEL_NAMES:
                 self._strings.update(table.label_names(batch))
             elif request.op is ReadOp.LABEL_VALUES:
@@ -67,15 +70,14 @@ def cardinalities(part: Part, series: I64, min_values: int) -> list[LabelCardina
     if label_sets is None or len(label_sets) < min_values or not len(series):
         return []
     senders, label_set = part.series_label_sets(series)
-    services, service = group_series(part.series, senders, [LABEL_SERVICE_NAME])
-    used, index = distinct(label_set)
-    result = []
-    for name in label_sets.label_names():
+    services, service = group_rows_by(part.series, senders, [LABEL_SERVICE_NAME])
+    service, label_set, _ = sum_by((service, label_set), label_set)
+    bounds = np.searchsorted(service, np.arange(len(services) + 1))
+    counts = []
+    for number in np.flatnonzero(np.diff(bounds) >= min_values).tolist():
         check_wanted()
-        code = label_sets.column(name, used).codes[index]
-        has_label = np.flatnonzero(code >= 0)
-        service_of_value = sum_by((service[has_label], code[has_label]), has_label)[0]
-        for labels, values in zip(services, np.bincount(service_of_value, minlength=len(services)), strict=True):
-            if values >= min_values:
-                result.append(LabelCardinality(label_value(labels, LABEL_SERVICE_NAME), name, int(values)))
-    return result
+        examined = label_set[bounds[number] : bounds[number + 1]][: _EXAMINED_FACTOR * min_values]
+        for name in label_sets.label_names(examined):
+            if (values := len(label_sets.column(name, examined).used())) >= min_values:
+                counts.append(LabelCardinality(label_value(services[number], LABEL_SERVICE_NAME), name, values))
+    return counts

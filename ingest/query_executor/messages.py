@@ -313,7 +313,7 @@ class Excess(msgspec.Struct, array_like=True, frozen=True):
 
 
 class LabelCardinality(msgspec.Struct, array_like=True, frozen=True):
-    """The number of values that a service's samples have for one label, within one head or block."""
+    """A lower bound on the values that a service's samples have for one label, within one head or block."""
 
     service_name: str
     label: str

@@ -195,8 +195,9 @@ def test_a_limited_listing_is_not_rejected(sources, blocks):
     assert set(listed) < set(every.series(EVERYTHING, ()).value)
     assert len(querier.label_values(EVERYTHING, "request_id", 50).value) == 50
     assert len(querier.label_values(EVERYTHING, "route", 50).value) == ROUTES
-    execute_read(request_of(ReadOp.PROJECT, [], limit=50), blocks[:2])
-    assert blocks[1].memory_bytes < blocks[0].memory_bytes / 2, "the second block is not read"
+    for execute in (execute_read, execute_on_blocks):
+        execute(request_of(ReadOp.PROJECT, [], limit=50), blocks[:2], [])
+        assert blocks[1].memory_bytes < blocks[0].memory_bytes / 2, "the second block is not read"
 
 
 def test_labels_are_built_only_for_the_exemplars(sources, monkeypatch):
@@ -239,9 +240,10 @@ def test_promql_sums_overlapping_alternatives_once_and_lists_labels_without_seri
 
 def test_a_label_with_many_values_is_attributed_to_its_service(sources):
     querier = sources.querier(1)
-    assert querier.cardinalities(EVERYTHING, ROUTES + 1).value == (
+    assert querier.cardinalities(EVERYTHING, VALUES).value == (
         LabelCardinality("shop", "request_id", PROFILES * VALUES),
     )
+    assert querier.cardinalities(EVERYTHING, 10).value == (LabelCardinality("shop", "request_id", 40),)
     assert querier.cardinalities(EVERYTHING, PROFILES * VALUES + 1).value == ()
     assert querier.cardinalities(replace(EVERYTHING, matchers=parse_selector('{pod="2"}')), 1).value == ()
 
