@@ -153,16 +153,18 @@ class QueryFanout:
         digest_replies, ignored, blocks, totals = self._digests(reading, request)
         ahead = {source: reply for source, reply in digest_replies.items() if reply.rows or reply.values}
         digests = {source: _digests_of(source, reply) for source, reply in digest_replies.items()}
-        counted = [one for each in digests.values() for one in each if one.part_id not in ignored]
+        counted = [digest for each in digests.values() for digest in each if digest.part_id not in ignored]
         if (wider := _without_sample_labels(request, digest_replies.values())) is not None:
             # The validity interval of a gauge profile also depends on samples of the same process that do not match the
             # selector.
-            selected = np.concatenate([np.zeros(0, np.uint64), *(one.processes for one in counted)])
+            selected = np.concatenate([np.zeros(0, np.uint64), *(digest.processes for digest in counted)])
             request = wider
             digest_replies, ignored, blocks, totals = self._digests(reading, request)
-            every = (one for source, reply in digest_replies.items() for one in _digests_of(source, reply))
-            counted = [one.only(np.isin(one.processes, selected)) for one in every if one.part_id not in ignored]
-            counted = [one for one in counted if len(one.fingerprint)]
+            every = (digest for source, reply in digest_replies.items() for digest in _digests_of(source, reply))
+            counted = [
+                digest.only(np.isin(digest.processes, selected)) for digest in every if digest.part_id not in ignored
+            ]
+            counted = [digest for digest in counted if len(digest.fingerprint)]
         # 2. Assign each profile to one source. The results that were read ahead may already cover the whole plan.
         plan = make_plan(counted, rotation, ahead)
         done = {source: reply for source, reply in ahead.items() if is_all_of(digests[source], plan)}
@@ -171,7 +173,7 @@ class QueryFanout:
         reads = settle(plan, identities)
         layout = None if request.weighting is None else ProcessLayout(counted, reads)
         # 4. Use roll-ups instead of rows where possible.
-        summed = RollupResult(set(totals), replies=tuple(one.reply for one in totals.values()))
+        summed = RollupResult(set(totals), replies=tuple(total.reply for total in totals.values()))
         if self._rollups is not None and from_rollups:
             summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
         rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
@@ -207,7 +209,7 @@ class QueryFanout:
         self._check_blocks(len(unknown))
         replies |= self._query_bucket(reading, digest_request, unknown)
         # The digests of a block with totals are needed only to recognise replicas of its rows.
-        if shared := [blocks[one] for one in _overlapping_uncompacted(totals, replies.values())]:
+        if shared := [blocks[ulid] for ulid in _overlapping_uncompacted(totals, replies.values())]:
             more = self._query_bucket(reading, digest_request, shared)
             if BUCKET in more and BUCKET in replies:
                 more[BUCKET] = joined([replies[BUCKET], more[BUCKET]])
@@ -219,7 +221,7 @@ class QueryFanout:
         if superseded:
             replies |= self._send(reading, dict.fromkeys(reading.ingesters, digest_request))
         if unsafe := _overlapping_uncompacted(totals, replies.values()):
-            totals = {block: one for block, one in totals.items() if block not in unsafe}
+            totals = {block: total for block, total in totals.items() if block not in unsafe}
             replies |= self._query_bucket(reading, digest_request, [*unknown, *map(blocks.__getitem__, unsafe)])
         return replies, frozenset(), blocks, totals
 
@@ -239,7 +241,7 @@ class QueryFanout:
             for (source, part_id), fingerprint in plan.disputed.items()
         )
         replies = self._query_parts(reading, msgspec.structs.replace(request, op=ReadOp.IDENTITIES), disputed, blocks)
-        return [found for source, reply in replies.items() for found in _identities_of(source, reply)]
+        return [identities for source, reply in replies.items() for identities in _identities_of(source, reply)]
 
     def _timestamps(
         self,
@@ -274,7 +276,7 @@ class QueryFanout:
         for source, selection in selections:
             by_source.setdefault(source, []).append(selection)
         requests = {
-            source: _for_parts(request, [blocks[one.part_id] for one in parts] if source == BUCKET else [], parts)
+            source: _for_parts(request, [blocks[part.part_id] for part in parts] if source == BUCKET else [], parts)
             for source, parts in by_source.items()
         }
         return self._send_planned(reading, requests)
@@ -353,8 +355,8 @@ class QueryFanout:
             replies = self._send(reading, {BUCKET: _for_parts(request, readable)})
         if blocks and reading.lacks_bucket:
             held = msgspec.structs.replace(request, op=ReadOp.HELD)
-            found = self._send(reading, dict.fromkeys(reading.ingesters, held))
-            reading.note_copies({part.part_id for reply in found.values() for part in reply.held})
+            held_replies = self._send(reading, dict.fromkeys(reading.ingesters, held))
+            reading.note_copies({part.part_id for reply in held_replies.values() for part in reply.held})
             others = reading.not_queried
             reading.expect(reading.ingesters)
             replies |= self._send(reading, dict.fromkeys(others, request))
@@ -387,12 +389,14 @@ def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> lis
 
 def _overlapping_uncompacted(totals: Mapping[str, BlockTotalsResult], replies: Iterable[ReadReply]) -> list[str]:
     """Return the blocks in ``totals`` that overlap in time with matching rows of a head or an uncompacted block."""
-    digests = (one for reply in replies for one in reply.digests if totals and one.owner != COMPACTED)
-    spans = [(int(i64_column(one.min_time_ns).min()), int(i64_column(one.max_time_ns).max())) for one in digests]
+    digests = (digest for reply in replies for digest in reply.digests if totals and digest.owner != COMPACTED)
+    spans = [
+        (int(i64_column(digest.min_time_ns).min()), int(i64_column(digest.max_time_ns).max())) for digest in digests
+    ]
     return [
         block
-        for block, one in totals.items()
-        if any(first <= one.times_ns[1] and one.times_ns[0] <= last for first, last in spans)
+        for block, total in totals.items()
+        if any(first <= total.times_ns[1] and total.times_ns[0] <= last for first, last in spans)
     ]
 
 
@@ -406,7 +410,7 @@ def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -
         return None
     sample_labels = {name for reply in digests for name in reply.strings} - {LABEL_PROFILE_TYPE}
     matchers = matchers_from_json(request.matchers)
-    of_processes = [one for one in matchers if one.name not in sample_labels]
+    of_processes = [matcher for matcher in matchers if matcher.name not in sample_labels]
     if len(of_processes) == len(matchers):
         return None
     weighting = msgspec.structs.replace(request.weighting, matchers=matchers_to_json(of_processes))
@@ -422,27 +426,32 @@ def _digests_of(source: str, reply: ReadReply) -> list[PartDigest]:
     return [
         PartDigest(
             source,
-            one.part_id,
-            one.owner,
-            u64_column(one.fingerprint),
-            i64_column(one.count),
-            u64_column(one.digest_hi),
-            u64_column(one.digest_lo),
-            i64_column(one.min_time_ns),
-            i64_column(one.max_time_ns),
-            u64_column(one.process) if one.process else None,
-            i64_column(one.profiles) if one.profiles else None,
+            digest.part_id,
+            digest.owner,
+            u64_column(digest.fingerprint),
+            i64_column(digest.count),
+            u64_column(digest.digest_hi),
+            u64_column(digest.digest_lo),
+            i64_column(digest.min_time_ns),
+            i64_column(digest.max_time_ns),
+            u64_column(digest.process) if digest.process else None,
+            i64_column(digest.profiles) if digest.profiles else None,
         )
-        for one in reply.digests
+        for digest in reply.digests
     ]
 
 
 def _identities_of(source: str, reply: ReadReply) -> list[PartIdentities]:
     return [
         PartIdentities(
-            source, one.part_id, one.owner, u64_column(one.fingerprint), u64_column(one.id_hi), u64_column(one.id_lo)
+            source,
+            part.part_id,
+            part.owner,
+            u64_column(part.fingerprint),
+            u64_column(part.id_hi),
+            u64_column(part.id_lo),
         )
-        for one in reply.identities
+        for part in reply.identities
     ]
 
 

@@ -233,8 +233,9 @@ def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
     """Return whether the plan reads every row that ``digests`` describe, and has no disputed series."""
     empty = np.zeros(0, np.uint64)
     return all(
-        np.array_equal(np.sort(plan.whole.get(_key(one), empty)), one.fingerprint) and _key(one) not in plan.disputed
-        for one in digests
+        np.array_equal(np.sort(plan.whole.get(_key(digest), empty)), digest.fingerprint)
+        and _key(digest) not in plan.disputed
+        for digest in digests
     )
 
 

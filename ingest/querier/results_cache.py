@@ -76,7 +76,7 @@ class _CacheEntry:
         changed = [first for _, first, last in state.stored ^ self.state.stored if last >= first_read_ms]
         if state.written_ms is not None:
             changed.append(state.written_ms)
-        end_ms = min(when.end_ms, self.when.end_ms, *[one - 1 for one in changed])
+        end_ms = min(when.end_ms, self.when.end_ms, *[time_ms - 1 for time_ms in changed])
         if end_ms < when.start_ms:
             return None
         if (when.start_ms, end_ms) == (self.when.start_ms, self.when.end_ms):

@@ -87,7 +87,7 @@ class _MergedProfile:
     """The rows that match a query, merged into one profile."""
 
     profile: StackProfile
-    found: FanoutResult
+    read: FanoutResult
     weight: float = 0.0  #: weight of a value of 1, if rows are weighted by time
     unit: float = 1.0  #: factor that converts the profile's values to result units
 
@@ -127,10 +127,10 @@ class Querier:
         self, tenants: tuple[str, ...], start_ms: int, end_ms: int
     ) -> QueryResult[tuple[ProfileType, ...]]:
         """Return the profile types with data in the range, sorted by id."""
-        found = self.label_values(Selection(tenants, (), None, start_ms, end_ms), LABEL_PROFILE_TYPE)
-        parsed = (parse_profile_type(text) for text in found.value)
-        types = tuple(one for one in parsed if isinstance(one, ProfileType))
-        return QueryResult(types, found.sources, found.profiles)
+        type_ids = self.label_values(Selection(tenants, (), None, start_ms, end_ms), LABEL_PROFILE_TYPE)
+        parsed = (parse_profile_type(text) for text in type_ids.value)
+        types = tuple(kind for kind in parsed if isinstance(kind, ProfileType))
+        return QueryResult(types, type_ids.sources, type_ids.profiles)
 
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         """Return the sorted label names of the matching series, including private labels."""
@@ -185,14 +185,14 @@ class Querier:
     ) -> QueryResult[tuple[ReadReply, ...]]:
         """Return the sources' replies to a metrics request, see :mod:`ingest.querier.samples`."""
         accepted = {"takes_packed": True, "takes_histograms": op is ReadOp.SAMPLES}
-        found = self._metadata(sel, op, labels=list(label_names), page=page, **accepted)
-        return QueryResult(found.replies, found.sources, 0)
+        read = self._metadata(sel, op, labels=list(label_names), page=page, **accepted)
+        return QueryResult(read.replies, read.sources, 0)
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
         """Return the time range of the tenant's profiles, or None if there are none."""
         request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * NS_PER_MS, MAX_MS * NS_PER_MS)
-        found, stored = self._fanout.held(request)
-        return QueryResult(extent_of(found, stored), found.sources, 0)
+        read, stored = self._fanout.held(request)
+        return QueryResult(extent_of(read, stored), read.sources, 0)
 
     def cost(self, sel: Selection) -> QueryResult[QueryCost]:
         """Return the amount of data that a query of this selection would read."""
@@ -202,12 +202,12 @@ class Querier:
         each = [self._fanout.held(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants]
         series = self.series(sel, ())
         cost = QueryCost(
-            added([held_by_ingesters(found) for found, _ in each]),
+            added([held_by_ingesters(read) for read, _ in each]),
             added([held_by_bucket(stored) for _, stored in each]),
             len(series.value),
-            has_replicas=any(len(owners_of(found)) > 1 or (stored.blocks > 1) for found, stored in each),
+            has_replicas=any(len(owners_of(read)) > 1 or (stored.blocks > 1) for read, stored in each),
         )
-        return QueryResult(cost, together([series.sources, *(found.sources for found, _ in each)]), 0)
+        return QueryResult(cost, together([series.sources, *(read.sources for read, _ in each)]), 0)
 
     def count(self, sel: Selection) -> QueryResult[int]:
         """Return the number of matching profiles. A profile is counted once for each of its sample types that has
@@ -216,15 +216,15 @@ class Querier:
         start_ns, end_ns = sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
-        found = self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns))
-        return QueryResult(found.rows, found.sources, found.rows)
+        read = self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns))
+        return QueryResult(read.rows, read.sources, read.rows)
 
     def merge_stacktraces(self, sel: Selection, max_nodes: int) -> QueryResult[FlameGraph]:
         """Return the flame graph of the matching rows; ``max_nodes`` 0 means the tenant's default."""
         nodes = checked_nodes(max_nodes, self._limits(sel))
-        profile, found = self._merge(sel, by_name=True, nodes=nodes)
-        graph = build_flamegraph(profile, nodes, keep_other=ROLLUPS in found.sources.asked)
-        return QueryResult(graph, found.sources, found.rows)
+        profile, read = self._merge(sel, by_name=True, nodes=nodes)
+        graph = build_flamegraph(profile, nodes, keep_other=ROLLUPS in read.sources.asked)
+        return QueryResult(graph, read.sources, read.rows)
 
     def merge_tree(self, sel: Selection, max_nodes: int) -> QueryResult[bytes]:
         """Return the matching rows as an encoded call tree of function names.
@@ -232,16 +232,18 @@ class Querier:
         A ``max_nodes`` of 0 means the tenant's default.
         """
         nodes = checked_nodes(max_nodes, self._limits(sel))
-        profile, found = self._merge(sel, by_name=True, nodes=nodes)
-        return QueryResult(encode_tree(profile, nodes), found.sources, found.rows)
+        profile, read = self._merge(sel, by_name=True, nodes=nodes)
+        return QueryResult(encode_tree(profile, nodes), read.sources, read.rows)
 
     def diff(self, left: Selection, right: Selection, max_nodes: int) -> QueryResult[FlameGraphDiff]:
         """Return a diff flame graph of two selections of the same tenants; ``max_nodes`` 0 means the default."""
         nodes = checked_nodes(max_nodes, self._limits(left))
         merged = [self._merge(sel, by_name=True) for sel in (left, right)]
         graph = build_diff(merged[0][0], merged[1][0], nodes)
-        found = [gathered for _, gathered in merged]
-        return QueryResult(graph, together([one.sources for one in found]), sum(one.rows for one in found))
+        results = [gathered for _, gathered in merged]
+        return QueryResult(
+            graph, together([result.sources for result in results]), sum(result.rows for result in results)
+        )
 
     def compare(
         self, left: Selection, right: Selection, smallest_change: float, by_shares: bool = False
@@ -262,10 +264,10 @@ class Querier:
             points = self.profile_counts(steps, step_ms, PROCESS_LABELS)
             activity, reports = activity_of(points.value, step_ms), [points.sources]
         merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
-        found = merged.found
-        sums = sums_of(found.replies, merged.weight)
-        side = Side(merged.profile, sums, found.rows, merged.unit, activity.process_ms, sel.is_gauge)
-        return QueryResult(side, together([*reports, found.sources]), found.rows)
+        read = merged.read
+        sums = sums_of(read.replies, merged.weight)
+        side = Side(merged.profile, sums, read.rows, merged.unit, activity.process_ms, sel.is_gauge)
+        return QueryResult(side, together([*reports, read.sources]), read.rows)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""
@@ -306,13 +308,13 @@ class Querier:
         start_ms, end_ms = self._bounds(sel, required=True)
         range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
-        found = self._rows(sel, request, from_rollups=True)
-        costs = tuple(one for reply in found.replies for one in reply.costs)
-        if sum(one.rows for one in costs) < found.rows:
+        read = self._rows(sel, request, from_rollups=True)
+        costs = tuple(table for reply in read.replies for table in reply.costs)
+        if sum(table.rows for table in costs) < read.rows:
             raise UnavailableError(
                 "An ingester or a worker runs an earlier version, which cannot report the costs of libraries."
             )
-        return QueryResult(costs, found.sources, found.rows)
+        return QueryResult(costs, read.sources, read.rows)
 
     def select_series(
         self,
@@ -330,16 +332,16 @@ class Querier:
         check_step(step_ms)
         bounds = self._bounds(sel, required=True)
         request = self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by))
-        found = self._rows(sel, msgspec.structs.replace(request, exemplars=exemplars))
-        points = [point for reply in found.replies for point in reply.points]
+        read = self._rows(sel, msgspec.structs.replace(request, exemplars=exemplars))
+        points = [point for reply in read.replies for point in reply.points]
         with_exemplars = exemplars is not ExemplarKind.NONE
         if sel.is_gauge:
-            series = merge_gauges(_integrals(found), points, bounds[0], step_ms, limit, with_exemplars)
+            series = merge_gauges(_integrals(read), points, bounds[0], step_ms, limit, with_exemplars)
         elif sel.over_duration:
-            series = merge_integrals(_integrals(found), bounds[0], step_ms)
+            series = merge_integrals(_integrals(read), bounds[0], step_ms)
         else:
             series = merge_points(points, bounds[0], step_ms, limit, average, with_exemplars)
-        return QueryResult(series, found.sources, found.rows)
+        return QueryResult(series, read.sources, read.rows)
 
     def profile_counts(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
@@ -349,8 +351,8 @@ class Querier:
         The sources' replies are not merged, so the same group may appear more than once.
         """
         bounds = self._bounds(sel, required=True)
-        found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
-        return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
+        read = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
+        return QueryResult(tuple(points for reply in read.replies for points in reply.points), read.sources, read.rows)
 
     def totals(
         self, sel: Selection, step_ms: int, group_by: Sequence[str], by_leaf: bool = False
@@ -364,16 +366,16 @@ class Querier:
         step_ms = min(step_ms, end_ms - start_ms + 1)
         whole = replace(sel, adds_up=True, choice=EVERY_SAMPLE)
         request = over_time(whole, ReadOp.POINTS, (start_ms + step_ms - 1, end_ms), step_ms, tuple(group_by))
-        found = self._rows(sel, msgspec.structs.replace(request, totals=True, by_leaf=by_leaf))
-        return QueryResult(merge_totals(found.replies, by_leaf), found.sources, found.rows)
+        read = self._rows(sel, msgspec.structs.replace(request, totals=True, by_leaf=by_leaf))
+        return QueryResult(merge_totals(read.replies, by_leaf), read.sources, read.rows)
 
     def periods(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[dict[Labels, tuple[int, int]]]:
         """Return when each label group's first profile begins and its last one ends, which may be after the range.
 
         The type must not be a gauge. Groups whose profiles have no durations are omitted.
         """
-        found = self._rows(sel, periods_request(sel, self._bounds(sel, required=True), group_by))
-        return QueryResult(merge_periods(_integrals(found)), found.sources, found.rows)
+        read = self._rows(sel, periods_request(sel, self._bounds(sel, required=True), group_by))
+        return QueryResult(merge_periods(_integrals(read)), read.sources, read.rows)
 
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
         """Return the average of a gauge for each label group.
@@ -382,10 +384,10 @@ class Querier:
         """
         bounds = self._bounds(sel, required=True)
         request = over_time(sel, ReadOp.POINTS, (bounds[1], bounds[1]), bounds[1] - bounds[0] + 1, group_by)
-        found = self._rows(sel, self._weighted(sel, request))
-        with_profiles = {tuple(one.labels) for reply in found.replies for one in reply.points}
-        averages = tuple(one for one in gauge_averages(_integrals(found)) if one.labels in with_profiles)
-        return QueryResult(averages, found.sources, found.rows)
+        read = self._rows(sel, self._weighted(sel, request))
+        with_profiles = {tuple(points.labels) for reply in read.replies for points in reply.points}
+        averages = tuple(average for average in gauge_averages(_integrals(read)) if average.labels in with_profiles)
+        return QueryResult(averages, read.sources, read.rows)
 
     levels = gauge_averages  #: the name in 0.7.0
 
@@ -398,16 +400,16 @@ class Querier:
         """
         check_step(step_ms)
         bounds, sel = self._bounds(sel, required=True), replace(sel, over_duration=not sel.is_gauge)
-        found = self._rows(sel, self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by)))
-        series = (gauge_series if sel.is_gauge else sum_series)(found.replies, bounds[0], step_ms)
-        return QueryResult(tuple(series), found.sources, found.rows)
+        read = self._rows(sel, self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by)))
+        series = (gauge_series if sel.is_gauge else sum_series)(read.replies, bounds[0], step_ms)
+        return QueryResult(tuple(series), read.sources, read.rows)
 
     def process_series(self, sel: Selection, step_ms: int) -> QueryResult[tuple[StepSeries, ...]]:
         """Like :meth:`step_series`, but for a gauge, and with one series per process."""
         read = replace(sel, start_ms=max(1, sel.start_ms - step_ms))
         names, of_samples = self.label_names(read), self.label_values(read, LABEL_SAMPLE_LABELS)
-        found = self.step_series(sel, step_ms, process_label_names(names.value, of_samples.value))
-        return replace(found, sources=together([names.sources, of_samples.sources, found.sources]))
+        series = self.step_series(sel, step_ms, process_label_names(names.value, of_samples.value))
+        return replace(series, sources=together([names.sources, of_samples.sources, series.sources]))
 
     def heatmap(
         self,
@@ -435,10 +437,10 @@ class Querier:
         request = msgspec.structs.replace(
             request, op=ReadOp.HEATMAP, floors=floors, exemplars=counted if exemplars else ExemplarKind.NONE
         )
-        found = self._rows(sel, request)
-        points = [point for reply in found.replies for point in reply.points]
+        read = self._rows(sel, request)
+        points = [point for reply in read.replies for point in reply.points]
         heatmap = merge_heatmap(points, floors, bounds[0], step_ms, limit)
-        return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
+        return QueryResult(heatmap, together([spread.sources, read.sources]), read.rows)
 
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
         """Return the merged rows and the fan-out result. ``nodes``, if set, is the maximum number of nodes to be
@@ -446,10 +448,10 @@ class Querier:
         """
         if sel.frames != EVERY_FRAME:
             plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
-            profile, found = self._merge(plain, by_name=False)
-            return chosen_frames(profile, sel.frames, sel.choice.call_site), found
+            profile, read = self._merge(plain, by_name=False)
+            return chosen_frames(profile, sel.frames, sel.choice.call_site), read
         merged = self._merged(sel, by_name, nodes=nodes)
-        return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.found
+        return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.read
 
     def _merged(self, sel: Selection, by_name: bool, observe_ms: int = 0, nodes: int = 0) -> _MergedProfile:
         bounds = self._bounds(sel, required=True)
@@ -466,17 +468,17 @@ class Querier:
         request = self._weighted(sel, request)
         # Native frames in roll-ups are not symbolized.
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
-        found = self._rows(sel, observing(request, observe_ms) if observe_ms else request, are_sums_enough)
-        if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
+        read = self._rows(sel, observing(request, observe_ms) if observe_ms else request, are_sums_enough)
+        if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in read.replies):
             raise UnavailableError(
                 "A server process runs an older version that cannot filter by value. Try again after the upgrade."
             )
-        profile, weight = merged_profiles(found.replies)
-        if profile is None or not (found.rows or sel.over_duration):
-            return _MergedProfile(empty_stack_profile(), found)
+        profile, weight = merged_profiles(read.replies)
+        if profile is None or not (read.rows or sel.over_duration):
+            return _MergedProfile(empty_stack_profile(), read)
         profile = profile if symbolizer is None else symbolizer.put_in(profile, by_name)
         return _MergedProfile(
-            profile, found, weight, weight / covered_ns(found.replies) if sel.is_gauge else weight or 1.0
+            profile, read, weight, weight / covered_ns(read.replies) if sel.is_gauge else weight or 1.0
         )
 
     def _weighted(self, sel: Selection, request: ReadRequest) -> ReadRequest:
@@ -500,12 +502,16 @@ class Querier:
 
     def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> FanoutResult:
         request = self._limited(sel, request)
-        found = read_each(sel.tenants, request, lambda one: self._fanout.rows(one, next(self._rotation), from_rollups))
-        if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
+        read = read_each(
+            sel.tenants, request, lambda of_tenant: self._fanout.rows(of_tenant, next(self._rotation), from_rollups)
+        )
+        if request.choice.frame_filter is not None and any(
+            reply.rows and not reply.is_filtered for reply in read.replies
+        ):
             raise UnavailableError(
                 "A server process runs an older version that cannot apply frame_filter. Try again after the upgrade."
             )
-        return found
+        return read
 
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])
@@ -550,8 +556,8 @@ class Querier:
         return start_ms, end_ms
 
 
-def _integrals(found: FanoutResult) -> list[IntegralReply]:
-    return [one for reply in found.replies for one in reply.integrals]
+def _integrals(read: FanoutResult) -> list[IntegralReply]:
+    return [integral for reply in read.replies for integral in reply.integrals]
 
 
 def checked_nodes(max_nodes: int, limits: Limits) -> int:

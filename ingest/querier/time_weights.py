@@ -73,7 +73,7 @@ class ProcessLayout:
     """
 
     def __init__(self, digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> None:
-        by_key = {(one.source, one.part_id): one for one in digests}
+        by_key = {(digest.source, digest.part_id): digest for digest in digests}
         self._digests = {read.part_id: by_key[read.source, read.part_id] for read in reads}
         self._numbers = {read.part_id: number for number, read in enumerate(reads)}
         columns: list[tuple[U64, I64, I64, I64]] = [(_NO_IDS, _NO_TIMES, _NO_TIMES, _NO_TIMES)]
@@ -131,10 +131,10 @@ class ProcessLayout:
 
     def with_neighbours(self, selections: Iterable[PartSelection], replies: Iterable[ReadReply]) -> list[PartSelection]:
         """Add the neighbouring timestamps to each selection. ``replies`` contain the timestamps that were fetched."""
-        found = [one for reply in replies for one in reply.timestamps]
+        timestamps = [times for reply in replies for times in reply.timestamps]
         process, time_ns, index = distinct_timestamps(
-            np.concatenate([self._process, self._process, *(u64_column(one.process) for one in found)]),
-            np.concatenate([self._first_ns, self._last_ns, *(i64_column(one.time_ns) for one in found)]),
+            np.concatenate([self._process, self._process, *(u64_column(times.process) for times in timestamps)]),
+            np.concatenate([self._first_ns, self._last_ns, *(i64_column(times.time_ns) for times in timestamps)]),
         )
         first, last = index[: 2 * len(self._process)].reshape(2, -1)
         first = np.maximum(first - NEIGHBOURS, np.searchsorted(process, self._process, side="left"))
@@ -164,7 +164,9 @@ class ProcessLayout:
             return msgspec.structs.replace(reply, weight=reply.weight or self._legacy_weight(request), coverage=whole)
         if reply.points and not reply.integrals:
             weight = self._legacy_weight(request)
-            return msgspec.structs.replace(reply, integrals=[_integral(request, one, weight) for one in reply.points])
+            return msgspec.structs.replace(
+                reply, integrals=[_integral(request, points, weight) for points in reply.points]
+            )
         return reply
 
     @property

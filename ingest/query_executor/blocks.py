@@ -38,7 +38,7 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
     caches.
     """
     if request.op in OF_SAMPLES:
-        return execute_sample_read(request, (SampleBlock(one, caches_series=True) for one in blocks), damaged)
+        return execute_sample_read(request, (SampleBlock(block, caches_series=True) for block in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
     if (
@@ -96,7 +96,7 @@ def _cache_key(block: Block, request: ReadRequest) -> bytes:
 
     The range and the timeline steps are left out, because they shift with the current time.
     """
-    deleted = [one for one in request.deleted if one.overlaps(block.min_time_ns, block.max_time_ns)]
+    deleted = [deletion for deletion in request.deleted if deletion.overlaps(block.min_time_ns, block.max_time_ns)]
     weighting = request.time_weighting
     canonical = ReadRequest(
         request.op,

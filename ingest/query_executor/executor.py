@@ -82,12 +82,12 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
     if request.ahead is None:
         return execute_read(request, parts)
     scanned: dict[str, MatchingRows] = {}
-    found = _Reader(request, parts, [], scanned).execute()
-    if found.damaged or sum(int(i64_column(one.count).sum()) for one in found.digests) > AHEAD_ROWS:
-        return found
-    named = [PartSelection(one.part_id, whole=one.fingerprint) for one in found.digests]
+    digested = _Reader(request, parts, [], scanned).execute()
+    if digested.damaged or sum(int(i64_column(digest.count).sum()) for digest in digested.digests) > AHEAD_ROWS:
+        return digested
+    named = [PartSelection(digest.part_id, whole=digest.fingerprint) for digest in digested.digests]
     done = _Reader(msgspec.structs.replace(request, op=request.ahead, parts=named), parts, [], scanned).execute()
-    return found if done.damaged else msgspec.structs.replace(done, digests=found.digests, whole=found.whole)
+    return digested if done.damaged else msgspec.structs.replace(done, digests=digested.digests, whole=digested.whole)
 
 
 class _Reader:
@@ -125,7 +125,7 @@ class _Reader:
     def _operation(self) -> ReadReply:
         match self._request.op:
             case ReadOp.DIGESTS:
-                digests = [one for one in self._over(self._in_range(), self._digest) if one is not None]
+                digests = [digest for digest in self._over(self._in_range(), self._digest) if digest is not None]
                 return ReadReply(damaged=self._damaged, digests=digests, strings=sorted(self._sample_labels))
             case ReadOp.IDENTITIES if self._request.timestamps:
                 timestamps = list(self._over(self._selected(), self._timestamps))
@@ -209,7 +209,7 @@ class _Reader:
 
     def _digest(self, part: Part) -> PartDigestReply | None:
         is_gauge = self._weighting is not None and self._weighting.is_gauge
-        on_type = [one for one in self._matchers if one.name == LABEL_PROFILE_TYPE]
+        on_type = [matcher for matcher in self._matchers if matcher.name == LABEL_PROFILE_TYPE]
         marked = part.series.label_values(LABEL_SAMPLE_LABELS, part.select_series(on_type)) if is_gauge else []
         self._sample_labels.update(*map(sample_label_names, marked))
         matching = self._matching(part)
@@ -262,7 +262,7 @@ class _Reader:
         is_whole[matching.series] = np.isin(fingerprints[matching.series], u64_column(selection.whole))
         mask = is_whole[rows.series]
         if selection.row_fingerprint:
-            named = [u64_column(one) for one in (selection.row_fingerprint, selection.row_hi, selection.row_lo)]
+            named = [u64_column(column) for column in (selection.row_fingerprint, selection.row_hi, selection.row_lo)]
             mask |= is_among((fingerprints[rows.series], rows.id_hi, rows.id_lo), named)
         return matching, rows if mask.all() else rows.take(np.flatnonzero(mask))
 
@@ -300,7 +300,7 @@ class _Reader:
             ]
 
         costs = list(chain.from_iterable(self._over_profiles(read, (), with_totals=False)))
-        return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
+        return ReadReply(sum(table.rows for table in costs), sorted(self._gone), self._damaged, costs=costs)
 
     def _timed(self, weighting: TimeWeighting, part: RowSource, rows: Rows) -> TimedRows:
         """Return the rows to read, with their time weights. Rows that cover no part of the range are omitted.
@@ -405,8 +405,11 @@ class _Reader:
 
     def _totals(self) -> ReadReply:
         sums = list(self._sums())
-        tables = [Totals(one.groups, [""], one.group, one.step, np.zeros_like(one.step), one.total) for one in sums]
-        return self._totals_reply(sum(int(one.profiles.sum()) for one in sums), tables)
+        tables = [
+            Totals(batch.groups, [""], batch.group, batch.step, np.zeros_like(batch.step), batch.total)
+            for batch in sums
+        ]
+        return self._totals_reply(sum(int(batch.profiles.sum()) for batch in sums), tables)
 
     def _totals_by_leaf(self) -> ReadReply:
         request = self._request
@@ -427,8 +430,10 @@ class _Reader:
         return ReadReply(counted, sorted(self._gone), self._damaged, totals=[totals])
 
     def _values(self) -> ReadReply:
-        found = [one for one in self._over_profiles(partial(values_of, self._request), None) if one is not None]
-        values = (min(low for low, _ in found), max(high for _, high in found)) if found else None
+        extremes = [
+            bounds for bounds in self._over_profiles(partial(values_of, self._request), None) if bounds is not None
+        ]
+        values = (min(low for low, _ in extremes), max(high for _, high in extremes)) if extremes else None
         return ReadReply(damaged=self._damaged, gone=sorted(self._gone), values=values)
 
     def _listing(self) -> ReadReply:
@@ -456,8 +461,8 @@ def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:
     """
     if band.counted is not ExemplarKind.SPAN:
         return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
-    found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
-    return np.unique(np.concatenate([np.zeros(0, np.int64), *found]))
+    matching = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
+    return np.unique(np.concatenate([np.zeros(0, np.int64), *matching]))
 
 
 #: Instances are hashed into this many cells. Collisions bound the result size and do not bias a comparison.
@@ -482,4 +487,4 @@ def _instances(request: ReadRequest, part: RowSource, rows: Rows) -> I64:
     The number is a hash of the labels, so all sources compute the same number.
     """
     instances, of_row = group_rows_by(part.series, rows.series, request.labels)
-    return np.array([-1 - fingerprint(one) % MAX_INSTANCES for one in instances], np.int64)[of_row]
+    return np.array([-1 - fingerprint(labels) % MAX_INSTANCES for labels in instances], np.int64)[of_row]

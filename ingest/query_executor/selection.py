@@ -120,7 +120,7 @@ class MatchingRows:
 
     def _open_matchers(self) -> list[Matcher]:
         """Return the matchers that a sample group of the selected series may fail."""
-        return [one for one in self._matchers if one.name in self._open_names]
+        return [matcher for matcher in self._matchers if matcher.name in self._open_names]
 
     def _split(self, rows: Rows, with_totals: bool) -> Iterator[tuple[SplitRows, Rows]]:
         matchers = self._open_matchers()

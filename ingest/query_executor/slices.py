@@ -67,7 +67,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         identities=_all(reply.identities for reply in replies),
         points=_all(reply.points for reply in replies),
         profile=b"" if profile is None else encode_stack_profile(profile),
-        series=[msgspec.Raw(one) for one in _each_once(map(bytes, reply.series) for reply in replies)],
+        series=[msgspec.Raw(encoded) for encoded in _each_once(map(bytes, reply.series) for reply in replies)],
         strings=_each_once(reply.strings for reply in replies),
         held=_all(reply.held for reply in replies),
         functions=_all(reply.functions for reply in replies),
@@ -94,12 +94,12 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
 
     The profile is None if no reply has a profile. The weight is 0 if the values are plain sums.
     """
-    found = [reply for reply in replies if reply.profile]
-    profiles = (decode_stack_profile(reply.profile) for reply in found)
-    if not any(reply.weight for reply in found):
-        return merge_profiles(profiles) if found else None, 0.0
+    with_profile = [reply for reply in replies if reply.profile]
+    profiles = (decode_stack_profile(reply.profile) for reply in with_profile)
+    if not any(reply.weight for reply in with_profile):
+        return merge_profiles(profiles) if with_profile else None, 0.0
     # A worker of an earlier version returns plain sums.
-    return merge_weighted(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in found), strict=True))
+    return merge_weighted(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in with_profile), strict=True))
 
 
 def _coverage(replies: Sequence[ReadReply]) -> bytes:
@@ -107,10 +107,10 @@ def _coverage(replies: Sequence[ReadReply]) -> bytes:
 
     Returns empty bytes if any reply has a profile but does not report its coverage.
     """
-    found = [reply for reply in replies if reply.profile]
-    if not all(reply.coverage for reply in found):
+    with_profile = [reply for reply in replies if reply.profile]
+    if not all(reply.coverage for reply in with_profile):
         return b""
-    return Coverage.union(Coverage.from_bytes(reply.coverage) for reply in found).to_bytes()
+    return Coverage.union(Coverage.from_bytes(reply.coverage) for reply in with_profile).to_bytes()
 
 
 def _runs(
