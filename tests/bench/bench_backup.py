@@ -105,6 +105,7 @@ def measure(folder: Path, tenants: int) -> None:
     name, backup, data = f"{tenants} tenants", folder / "backup", folder / "data"
     started_ms = time.time_ns() // 1_000_000 - 1000
     with running(data) as cluster, pushing(cluster, tenants) as acknowledged:
+        (data / "bucket").mkdir(exist_ok=True)  # no block may have been uploaded yet
         with displaced(cluster, "bucket", Path.touch):
             show(f"{name}: exit code while the bucket fails", command(data, "backup", backup).wait(), "", ">= 1")
 

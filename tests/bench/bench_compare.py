@@ -13,9 +13,10 @@ import time
 
 from ingest.profiles.comparison_side import Side
 from ingest.releases.analysis.comparison import compare
+from tests.bench.size import sized
 from tests.support.comparing.recorded_load import recorded_load
 
-RUNS = 100
+RUNS = sized(100, 2)
 PODS, MINUTES, POINTS = 5, 60, 5.0
 INNER = ("dumps", "message_from_string", "_split_chunks", "ratio", "stdev")
 ENTRIES = ("price_basket", "render_product", "search_catalogue")

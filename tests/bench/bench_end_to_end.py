@@ -80,17 +80,18 @@ def running(replication_factor: int, folder: Path, web_workers: int) -> Iterator
 
 def cpu_seconds(roles: dict[str, list[int]]) -> dict[str, float]:
     """Return the CPU seconds used so far by the processes of each role."""
-    used = {}
+    used = dict.fromkeys(roles, 0.0)
     for role, pids in roles.items():
-        times = [psutil.Process(pid).cpu_times() for pid in pids]
-        used[role] = sum(one.user + one.system for one in times)
+        for pid in pids:
+            with suppress(psutil.NoSuchProcess):  # a helper process of the server's start
+                used[role] += sum(psutil.Process(pid).cpu_times()[:2])
     return used
 
 
 def context_switches(pids: Sequence[int]) -> dict[str, int]:
     """Return the context switches so far of each thread of these processes, by thread id."""
     counts = {}
-    for thread in [path for pid in pids for path in Path(f"/proc/{pid}/task").iterdir()]:
+    for thread in [path for pid in pids for path in Path("/proc").glob(f"{pid}/task/*")]:
         with suppress(OSError):  # it may have ended
             status = (thread / "status").read_text()
             counts[thread.name] = sum(int(one.split()[1]) for one in status.splitlines() if "ctxt_switches" in one)

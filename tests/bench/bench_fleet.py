@@ -359,7 +359,7 @@ def main() -> None:
     kind.add_argument("--week", action="store_true", help="a week with five deploys per day, and few uploads")
     kind.add_argument("--deploy", action="store_true", help="the delay of verdicts if all services deploy at once")
     parser.add_argument("--recording", type=Path, help="a folder of uploads; it is recorded if it does not exist")
-    parser.add_argument("--record-seconds", type=int, default=sized(400, 8))
+    parser.add_argument("--record-seconds", type=int, default=sized(400, 12))
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
     parser.add_argument("--no-tracing", action="store_true", help="record without span and trace ids")
     parser.add_argument("--data-dir", type=Path, help="an empty folder in which the server's data is left")

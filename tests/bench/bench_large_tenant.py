@@ -50,6 +50,7 @@ class PartOfAnHour:
             for pod in range(pods)
             for name in TYPES
         )
+        self.label_sets = None
         self.fingerprints: U64 = np.array([fingerprint(labels) for labels in self.series], np.uint64)
         self.symbols: Symbols = symbols()
         steps = 3600 // STEP_SECONDS // BLOCKS

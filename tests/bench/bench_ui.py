@@ -10,8 +10,6 @@ from __future__ import annotations
 
 import gzip
 import json
-import os
-import shutil
 import statistics
 import sys
 import tempfile
@@ -22,6 +20,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from phlareweb.web.bundling import BUNDLES, bundled
 from tests.bench.size import sized
+from tests.browser.conftest import CHROMIUM
 from tests.support.browser.flame.stage import graph, serving
 from tests.support.browser.ring_documents import ring_document
 from tests.support.cluster.cluster import Cluster
@@ -30,7 +29,6 @@ from tests.support.ring.rings import random_ring, snapshot
 SCRIPTS = Path(__file__).resolve().parents[2] / "static" / "phlare"
 RUNS = sized(7, 1)
 MOVES = sized(120, 3)  # frames of panning and zooming
-CHROMIUM = os.environ.get("PHLARE_CHROMIUM") or shutil.which("chromium") or shutil.which("chromium-browser")
 ARGUMENTS = ("--no-sandbox", "--disable-gpu", "--disable-background-networking", "--js-flags=--expose-gc")
 
 #: JavaScript helpers that are injected into the page. Times are in milliseconds.
@@ -97,13 +95,13 @@ def measure_large(page: Page, address: str) -> None:
     figure("ui: JSON text to painted", painted, "ms", "<= 150", nodes=nodes, json_bytes=size)
     whole = "const whole = stage.flame.whole;"
     for name, move in {
-        "pan": "stage.flame.look(whole * 0.8 * part, whole * (0.8 * part + 0.2))",
-        "zoom": "stage.flame.look(whole * 0.4 * part, whole * (1 - 0.59 * part))",
+        "pan": "stage.flame.showRange(whole * 0.8 * part, whole * (0.8 * part + 0.2))",
+        "zoom": "stage.flame.showRange(whole * 0.4 * part, whole * (1 - 0.59 * part))",
     }.items():
         times = page.evaluate(f"(() => {{ {whole} return moved({MOVES}, (part) => {move}); }})()")
         figure(f"ui: frames a second while {name}ning" if name == "pan" else "ui: frames a second while zooming",
                1000 / times, "1/s", ">= 57", frame_ms=round(times, 2))  # fmt: skip
-    page.evaluate("stage.flame.look(0, stage.flame.whole)")
+    page.evaluate("stage.flame.showRange(0, stage.flame.whole)")
     texts = json.dumps(["runtime", "java.util", "alloc", "[a-f]{3}", "main", "Write", "gc", "lock"])
     searched = page.evaluate(f"timed({RUNS}, (run) => {{ stage.flame.search({texts}[run]); }})")
     figure("ui: search", searched, "ms", "<= 20")

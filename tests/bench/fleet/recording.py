@@ -22,7 +22,7 @@ from isal import igzip
 
 from ingest.api.proto import profile_pb2, push_pb2
 from tests.bench.size import sized
-from tests.support.cluster.cluster import free_port
+from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.profiles.pprof_model import number
 
 UPLOAD_SECONDS = 10
@@ -50,6 +50,7 @@ def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None
         environment["PHLARE_AGENT_UPLOAD_SECONDS"] = str(sized(UPLOAD_SECONDS, 1))
         with subprocess.Popen(command, cwd=folder, env=environment) as server:
             try:
+                wait_for(lambda: send_requests(address, 1, 1) > 0, 120, "the application responds")
                 send_requests(address, seconds, _REQUESTS_PER_SECOND)
             finally:
                 server.terminate()
@@ -133,4 +134,11 @@ class Upload:
 
 def load(folder: Path) -> list[Upload]:
     """Return the recorded uploads, without those of the worker's start and exit."""
-    return [Upload(path.read_bytes()) for path in sorted(folder.glob("*.bin"))[2:-2]]
+    bodies = (path.read_bytes() for path in sorted(folder.glob("*.bin")))
+    return [Upload(body) for body in list(filter(_has_calls, bodies))[2:-2]]
+
+
+def _has_calls(body: bytes) -> bool:
+    return any(
+        label.value == "calls" for series in push_pb2.PushRequest.FromString(body).series for label in series.labels
+    )
