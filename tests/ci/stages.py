@@ -68,10 +68,12 @@ STAGES = (
     ),
     Stage(
         "clients",
-        _below("tests/integration", "clients cli/test_profiler_files.py otlp/test_go_client_protocols.py"),
+        _below(
+            "tests/integration",
+            "clients api/test_openapi_conformance.py cli/test_profiler_files.py otlp/test_go_client_protocols.py",
+        ),
         watches=(
-            *_below("ingest/api", "connect datadog grpc ingest otlp proto rpc"),
-            *_below("ingest/profiles", "formats pprof"),
+            *_below("ingest", "api profiles/formats profiles/pprof"),
             *_below("tests", "support/clients integration/otlp"),
             "docs/tutorial.md",
         ),

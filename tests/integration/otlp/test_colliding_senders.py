@@ -9,7 +9,8 @@ import pytest
 
 from tests.support.cluster.cluster import Cluster, wait_for
 
-pytestmark = pytest.mark.integration
+# On the worker that has the shared cluster, not on that of this folder.
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("shared_cluster")]
 
 
 def export(cluster: Cluster, resource: dict[str, str], start: int, at: int) -> dict[str, str]:
