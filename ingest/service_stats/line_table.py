@@ -196,9 +196,10 @@ class LineRow(NamedTuple):
 
 
 def landmarks(path: GrowthPath, growth: Growth) -> list[SiteGrowth]:
-    """Return the functions of a path that ``growth`` names or that enter a library, outermost first."""
+    """Return the functions that ``growth`` names, that enter a library or that grew most steeply, outermost first."""
     entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
-    shown = {growth.origin, growth.deepest, *entries[-_MAX_LIBRARIES:]}
+    steepest = min(path.functions, key=lambda function: function.before / function.after)
+    shown = {growth.origin, growth.deepest, steepest, *entries[-_MAX_LIBRARIES:]}
     return [function for function in dict.fromkeys((*path.functions, growth.deepest)) if function in shown]
 
 

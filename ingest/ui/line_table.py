@@ -9,7 +9,6 @@ from textwrap import dedent
 from typing import Any, Final
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.releases.analysis.growth import SiteGrowth, library_name
 from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
@@ -17,6 +16,7 @@ from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.line_table import (
     KIND_NAMES,
     NAMED_ROWS,
+    OTHER_LINES,
     LineCosts,
     LineRow,
     has_own_code,
@@ -113,8 +113,10 @@ class LineTable:
 
     def _origins(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
         """Return the callers of a helper's line, and the functions below a line that grew."""
-        if not self.scope.page.own_only or any(cost.line != row.shown.site for cost in row.shown.costs):
+        if row.shown.site == OTHER_LINES:
             return {}
+        if any(cost.line != row.shown.site for cost in row.shown.costs):  # the row of an innermost function
+            return self._growth(row, rows)
         callers = row.by_caller()
         return {
             "by_caller": [self._function(caller, caller.site.position) for caller in callers[:_MAX_CALLERS]],
@@ -135,7 +137,7 @@ class LineTable:
         # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
         is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
         path = row.growth_path()
-        if (growth := path.explained(self.upgrades if is_clear else (), row.now.site != NO_SITE, is_work)) is None:
+        if (growth := path.explained(self.upgrades if is_clear else (), has_own_code(row.now.costs), is_work)) is None:
             return {}
         return {
             "upgrade": growth.upgrade.title if growth.upgrade else "",

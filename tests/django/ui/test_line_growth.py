@@ -79,6 +79,13 @@ def test_a_row_shows_its_callers_and_its_growth_beside_the_baseline(page: GetPag
     assert f"Changed versions: {CLIENT} 1.0 → 2.0, orm 1.0 → 2.0." in text_of(html)
 
 
+def test_the_row_of_an_innermost_function_shows_the_calls_that_it_grew_in(page: GetPage) -> None:
+    row = open_row(page("/endpoint", **QUOTE, code="all"))
+
+    assert row.startswith("load_certificates trust.py:9")
+    assert "outermost first 2 1 get client 60 ms 10 ms load_certificates tls 60 ms 10 ms" in row
+
+
 def test_a_release_lists_its_upgrades_and_marks_the_one_with_the_added_cost(page: GetPage) -> None:
     text = text_of(page("/service", tab="releases"))
 
