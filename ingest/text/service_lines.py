@@ -55,7 +55,8 @@ def line_table_lines(document: _Document) -> Iterator[str]:
         position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
         parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
         parts += [f"{line['queries']:.3g} queries"] if line["queries"] else []
-        parts += [f"{line['outgoing_calls']:.3g} outgoing calls"] if line["outgoing_calls"] else []
+        if outgoing := line["outgoing_calls"]:
+            parts.append(f"{outgoing:.3g} outgoing call{'s' * (outgoing != 1)}")
         yield f"  {_compared(line, has_baseline)} {line['function']}{position}{': ' * bool(parts)}{', '.join(parts)}"
         yield from [f"      | {line['text']}"] if line["text"] else []
         for callee in line["callees"]:

@@ -106,8 +106,6 @@ class RunningRequest:
 
     def enter_mount(self, pattern: object) -> None:
         """Add a prefix to the route. The mount names the request unless the mounted application does."""
-        if self.is_routed:  # by a middleware's router, as in Connexion; the application's router starts again
-            self.prefix = ""
         self.prefix += str(pattern)
         if self.prefix:
             self.set_route("/*")

@@ -194,7 +194,7 @@ def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_fo
         )
 
     assert figures(html).items() >= {"mean": "120 ms", "queue": "2 s", "outgoing": "12"}.items()
-    assert "Outgoing calls per call 12 \N{EN DASH} in 1.4" in text_of(html)
+    assert "Outgoing calls 12 \N{EN DASH} in 1.4" in text_of(html)
     assert figures(service, f"GET {ROUTE}").items() >= {"queue": "2 s", "outgoing": "12"}.items()
     assert "views.py:14 N+1: 12 outgoing calls waiting for outgoing calls 90 ms" in line_rows(html)[0]
     assert "views.py:16 1 query SQL 20 ms CPU 10 ms 30 ms" in line_rows(html)[1]

@@ -42,7 +42,7 @@ def set_up_django(stream):
         path("django/upload", lambda request: HttpResponse(request.body)),
         path("django/events", lambda _: StreamingHttpResponse(stream(), content_type=EVENTS)),
     )
-    settings.configure(ROOT_URLCONF=routes, ALLOWED_HOSTS=["*"])
+    settings.configure(ROOT_URLCONF=routes, ALLOWED_HOSTS=["*"], SECRET_KEY="test")
     django.setup()
 
 
