@@ -55,7 +55,7 @@ def _finding(reader: IncidentReader, sel: Selection, deaths: Sequence[Death]) ->
         subject=death.service,
         service=death.service,
         title=f"{len(deaths)} processes died" if earlier else "A process died",
-        change=cause,
+        change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
         cause=line,
         text=" ".join(sentences),
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),

@@ -80,7 +80,8 @@ def check_layout(page: Page, name: str) -> None:
 
 def test_a_stuck_call_leads_to_its_stack(home: Page) -> None:
     picture(home, "incidents-home")
-    home.get_by_role("link", name="4 calls of POST /pay in shop are stuck, the oldest in refund (views.py:31)").click()
+    expect(home.locator(".finding", has_text="POST /pay").first).to_contain_text("refund (views.py:31)")
+    home.get_by_role("link", name="POST /pay", exact=True).click()
     expect(home.locator("#running [open] .marked")).to_have_text(["refund views.py:31", "pay views.py:12"])
     picture(home, "incidents-endpoint")
     home.get_by_role("link", name="shop", exact=True).click()
@@ -89,13 +90,14 @@ def test_a_stuck_call_leads_to_its_stack(home: Page) -> None:
 
 
 def test_a_death_leads_to_what_the_process_did(home: Page) -> None:
-    home.get_by_role("link", name="A process of shop on web-1 died (out of memory)").click()
+    expect(home.locator(".finding", has_text="2 processes died")).to_contain_text("the last: out of memory")
+    home.get_by_role("link", name="2 processes died").click()
     expect(home.locator("#death .holders")).to_have_text("load_all_rows views.py:5 400 MiB")
     check_layout(home, "incidents-death")
 
 
 def test_a_warning_leads_to_the_memory_limit(home: Page) -> None:
-    home.get_by_role("link", name="reaches its memory limit of 2 GiB").click()
+    home.get_by_role("link", name="Memory limit of 2 GiB in about").click()
     expect(home.locator("[data-figure=limit]")).to_have_text("2 GiB")
     check_layout(home, "incidents-memory")
 
