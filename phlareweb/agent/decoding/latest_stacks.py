@@ -29,8 +29,8 @@ class LatestStacks:
                 self._samples[event.call] = [event]
             elif event.kind in _OF_CYCLES and (event.kind, event.reference) == (latest[0].kind, latest[0].reference):
                 latest.append(event)
-            elif not (event.kind == events.WALL and event.detail and latest[0].kind == events.TASK):
-                self._samples[event.call] = [event]  # unless the thread only waits for that task
+            elif not (_waits_for_tasks(event) and latest[0].kind == events.TASK):
+                self._samples[event.call] = [event]
 
     def of(self, call: int) -> Stack:
         """Return the stack that a call's other threads and tasks wait for. It is empty if there was no sample."""
@@ -40,3 +40,7 @@ class LatestStacks:
     def retain(self, calls: Collection[int]) -> None:
         """Forget all other calls."""
         self._samples = {call: latest for call, latest in self._samples.items() if call in calls}
+
+
+def _waits_for_tasks(thread_sample: SamplerEvent) -> bool:
+    return thread_sample.kind == events.WALL and bool(thread_sample.detail & events.WAITS_FOR_TASKS)
