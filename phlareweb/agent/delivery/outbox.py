@@ -125,7 +125,10 @@ class Outbox:
                 continue
             running = [one for one in self._processes.running() if one.message.destination == destination]
             for process in running:
-                process.measure()
+                if only_due:
+                    process.measure_if_changed()
+                else:
+                    process.measure()
                 if process.log is not None:
                     self.add(process, process.log.take(is_flush=not only_due))
             self._add_snapshots(running)

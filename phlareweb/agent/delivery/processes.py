@@ -14,7 +14,14 @@ from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.exit_watch import ExitWatch
 from phlareweb.agent.delivery.process_slots import ProcessSlots
-from phlareweb.agent.delivery.procfs import listens_on_tcp, parent_pid, process_state, read_file, start_time
+from phlareweb.agent.delivery.procfs import (
+    ProcessState,
+    listens_on_tcp,
+    parent_pid,
+    process_state,
+    read_file,
+    start_time,
+)
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.delivery.protocol import ProcessMessage
 from phlareweb.agent.delivery.resident_memory import (
@@ -32,6 +39,9 @@ from phlareweb.agent.delivery.source_files import SourceRequest
 _SNAPSHOT_NS = 10**9
 #: Memory is measured between uploads if it has grown by this factor and size, so that a kill finds a recent figure.
 _GROWTH_FACTOR, _GROWTH_BYTES = 1.1, 16 << 20
+#: A measurement takes about 11 ms per GiB, so it is reused while less than this share of the memory has changed. The
+#: share of pages in other processes changes unnoticed, so it is reused for a limited time.
+_UNCHANGED_SHARE, _MAX_MEASUREMENT_AGE_NS = 0.01, 60 * 10**9
 #: The search for a listening socket slows down to this interval, because servers listen early.
 _MAX_PORT_SEARCH_NS = 30 * 10**9
 #: The shells and launchers that may be between a process and its profiled ancestor.
@@ -53,6 +63,8 @@ class ProfiledProcess:
     has_served_calls: bool = False
     has_called_exec: bool = False
     stack_address: int = 0  #: see ``ProcessState``
+    state: ProcessState | None = None  #: as of the table's last check
+    measured: tuple[int, ProcessState] | None = None  #: the time and the state of the last measurement
     next_port_search_ns: int = 0
     reported_calls: list[RunningCall] = field(default_factory=list)  #: as of its last message, if it has no log
     labels: LabelPairs = ()  #: of its series
@@ -71,6 +83,7 @@ class ProfiledProcess:
 
     def measure(self) -> None:
         """Update :attr:`memory`, unless the process has exited."""
+        self.measured = None if self.state is None else (time.monotonic_ns(), self.state)
         try:
             last = self.message.last_memory
             memory = parse_resident_memory(*last) if last else read_resident_memory(self.message.pid, self.rollup)
@@ -82,6 +95,16 @@ class ProfiledProcess:
             )
         if self.run is not None:
             self.run.peak_bytes = max(self.run.peak_bytes, self.memory.peak)
+
+    def measure_if_changed(self) -> None:
+        """Like :meth:`measure`, but does nothing while the last measurement is still accurate."""
+        if self.measured is not None and (state := self.state) is not None:
+            measured_ns, before = self.measured
+            changed = abs(state.resident_bytes - before.resident_bytes) + state.faulted_bytes - before.faulted_bytes
+            is_recent = time.monotonic_ns() - measured_ns < _MAX_MEASUREMENT_AGE_NS
+            if is_recent and changed < _UNCHANGED_SHARE * state.resident_bytes:
+                return
+        self.measure()
 
     def note_calls(self) -> None:
         """Note that the process serves calls, so that its program is no run."""
@@ -139,11 +162,12 @@ class ProcessTable:
         """Remove a process, which frees its number."""
         self._by_pid.pop(process.message.pid).set_rollup(None)
         process.exit_watch.close()
+        self._expire_measurements()
 
     def running(self) -> list[ProfiledProcess]:
         """Remove the processes that ended without a last message, and return the others."""
         for pid, process in reversed(list(self._by_pid.items())):  # a run includes its children, so it ends last
-            state = process_state(pid)
+            state = process.state = process_state(pid)
             if state is None or state.start_time != process.start_time:
                 self.on_gone(process, None if process.has_called_exec else process.ending())
             elif process.has_called_exec or (
@@ -197,12 +221,18 @@ class ProcessTable:
             process.run, process.is_descendant = ancestor.run, True
             if process.run and pid == message.origin_pid and message.run is None:  # the ancestor has started a server
                 process.run.close()
+        self._expire_measurements()
         return self._by_pid.setdefault(pid, process)
 
+    def _expire_measurements(self) -> None:
+        """A process that starts or ends changes the others' shares of their common pages."""
+        for process in self._by_pid.values():
+            process.measured = None
+
     def _profiled_ancestor(self, message: ProcessMessage) -> ProfiledProcess | None:
-        pid: int | None = message.pid
+        pid = message.pid
         for _ in range(_MAX_UNPROFILED_ANCESTORS):
-            if pid and (pid := parent_pid(pid)) in self._by_pid:
+            if pid and (pid := parent_pid(pid) or 0) in self._by_pid:
                 return self._by_pid[pid]
         return self._by_pid.get(message.origin_pid)
 

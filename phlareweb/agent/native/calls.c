@@ -62,6 +62,7 @@ static void free_slot(struct call *call) {
     slot_owners[call->slot - 1] = NULL;
     free_slots[free_count++] = call->slot;
     call->slot = 0;
+    calls_ended++;
 }
 
 void publish_running_calls(void) {
@@ -75,6 +76,8 @@ static void take_slot(struct call *call) {
     call->slot = free_count ? free_slots[--free_count] : used_slots < MAX_RUNNING_CALLS ? ++used_slots : 0;
     if (!call->slot) return;
     slot_owners[call->slot - 1] = call;
+    calls_begun++;
+    end_doze();
     log_lock();
     publish(call);
     log_unlock();

@@ -105,6 +105,7 @@ static void on_timer(int number, siginfo_t *info, void *context) {
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];
     int saved_errno = errno;
+    end_doze();
     thread->ticks += count_ticks(thread);
     if (thread->ticks >= thread->stride && log_try_lock()) {
         if (thread->tid == current_tid()) log_sample(thread);

@@ -134,7 +134,7 @@ static void stop_recording(void) {
     }
     stalls_reset();
     log_lock();
-    if (was_recording) end_interval();
+    if (was_recording) flush_interval();
     threads_stop();
     log_unlock(); /* publishes the last events */
     log_lock();
@@ -163,7 +163,7 @@ FUNCTION(start) {
 
 FUNCTION(flush) {
     log_lock();
-    if (is_recording) end_interval();
+    if (is_recording) flush_interval();
     log_unlock();
     return Py_NewRef(Py_None);
 }

@@ -1,5 +1,8 @@
 /* The sampling thread, which never needs the GIL. It takes the wall-clock samples, polls event loops and the threads
- * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load. */
+ * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load.
+ *
+ * In an idle process it dozes: it takes fewer samples, the longer nothing has changed. A call or a CPU tick wakes it.
+ */
 #include "scheduler.h"
 
 #include "counted.h"
@@ -23,8 +26,10 @@
 #define MAX_UNREAD_INTERVALS 30
 /* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
 #define POLLING_PER_CPU_TIME 5
-
-struct hidden_thread sampling_thread;
+/* A doze is this fraction of the idle time so far, which bounds the error if a thread changes its wait. */
+#define DOZE_DIVISOR 10
+#define MAX_DOZE_NS SECOND
+#define MAX_IDLE_UTILIZATION 0.01
 
 /* The period over which the load is measured. */
 struct window {
@@ -38,6 +43,9 @@ static struct {
     int64_t cycle_at, interval_start, scanned_at_ns;
     struct window window;
     double utilization;
+    int64_t idle_since;
+    atomic_bool has_dozed; /* since the last cycle */
+    uint64_t calls_ended; /* at the last cycle */
     uint64_t bytes_read;
     int unread_intervals;
     void (*on_abandoned)(void);
@@ -63,13 +71,18 @@ static void adapt_rates(int64_t now) {
     state.pause_ns = Py_MAX(state.period_ns, Py_MIN(affordable_ns, MAX_PAUSE_NS));
 }
 
-void end_interval(void) {
+static void end_interval(void) {
     log_thread_times();
     struct event *event = log_append(EVENT_INTERVAL, 0, 0);
     if (event) event->value = read_clock(CLOCK_MONOTONIC);
     stacks_expire();
     renew_budgets();
     renew_allocation_budget();
+}
+
+void flush_interval(void) {
+    if (state.has_dozed) skip_wall_cycles(read_clock(CLOCK_MONOTONIC), 1);
+    end_interval();
 }
 
 static void next_interval(int64_t now) {
@@ -94,7 +107,10 @@ static void run_cycle(int64_t now) {
     keep_timer_signal(0);
     int64_t unexplained_ns = update_cpu_clocks(now);
     log_unlock();
-    sample_wall_time(state.cycle_at, now);
+    bool has_moved = sample_wall_time(state.cycle_at, now);
+    bool had_calls = state.calls_ended != calls_begun; /* any that began or was running since the last cycle */
+    if (has_moved || had_calls || state.utilization > MAX_IDLE_UTILIZATION) state.idle_since = now;
+    state.calls_ended = calls_ended;
     state.cycle_at = now;
     state.window.cycles++;
     state.window.cycles_ns += read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns;
@@ -104,6 +120,27 @@ static void run_cycle(int64_t now) {
     }
     if (now - state.window.start >= WINDOW_NS) adapt_rates(now);
     if (now - state.interval_start >= INTERVAL_NS) next_interval(now);
+}
+
+/* Returns the time until the next cycle. */
+static int64_t next_pause(int64_t now) {
+    int64_t doze_ns = Py_MIN((now - state.idle_since) / DOZE_DIVISOR, MAX_DOZE_NS);
+    /* The flag is set first, so that a call that begins meanwhile either clears it or is seen here. */
+    is_dozing = doze_ns > state.pause_ns;
+    if (calls_begun != calls_ended) is_dozing = false;
+    return jittered((state.has_dozed = is_dozing) ? doze_ns : state.pause_ns);
+}
+
+/* Returns when the next cycle would be due if there had been no doze. A cycle at a fixed delay after the wake-up would
+ * always hit or miss the same part of a request. */
+static int64_t resume_cycles(int64_t now) {
+    int64_t due = state.cycle_at + jittered(state.pause_ns), skipped = 0;
+    for (; due < now; due += jittered(state.pause_ns), skipped++) state.cycle_at = due;
+    log_lock();
+    skip_wall_cycles(state.cycle_at, skipped);
+    log_unlock();
+    state.has_dozed = false;
+    return due;
 }
 
 /* Returns the time until the next poll. */
@@ -123,9 +160,10 @@ static void *sample_until_stopped(void *unused) {
     start_polling(now);
     for (int64_t due = now; sleep_unless_stopped(&sampling_thread, due - now);) {
         now = read_clock(CLOCK_MONOTONIC);
+        if (state.has_dozed && !is_dozing) cycle_due = resume_cycles(now);
         if (now >= cycle_due) {
             run_cycle(now);
-            cycle_due = now + jittered(state.pause_ns);
+            cycle_due = now + next_pause(now);
             threads_due = now;
         }
         if (now >= threads_due) threads_due = now + poll_threads(now);
@@ -140,7 +178,8 @@ static void *sample_until_stopped(void *unused) {
 bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {
     memset(&state, 0, sizeof state);
     state.period_ns = state.pause_ns = Py_MIN(wall_period_ns, INTERVAL_NS);
-    state.cycle_at = state.interval_start = read_clock(CLOCK_MONOTONIC);
+    state.cycle_at = state.interval_start = state.idle_since = read_clock(CLOCK_MONOTONIC);
+    is_dozing = false;
     state.on_abandoned = on_abandoned;
     return start_hidden_thread(&sampling_thread, sample_until_stopped);
 }

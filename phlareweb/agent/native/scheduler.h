@@ -2,8 +2,6 @@
 
 #include "system.h"
 
-extern struct hidden_thread sampling_thread;
-
 /* `on_abandoned` is called without the GIL when the uploader has stopped reading the log. */
 bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void));
-void end_interval(void); /* logs the threads' times so far; needs the lock */
+void flush_interval(void); /* logs the threads' times so far; needs the lock */

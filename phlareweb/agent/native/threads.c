@@ -6,6 +6,9 @@
 
 #include <dirent.h>
 
+struct hidden_thread sampling_thread;
+atomic_bool is_dozing;
+_Atomic uint64_t calls_begun, calls_ended;
 struct thread *threads;
 int thread_slots;
 
@@ -17,6 +20,10 @@ static int64_t explained_ns;            /* the process's CPU time before the sta
 static int64_t reported_unexplained_ns;
 
 struct thread *this_thread(void) { return registration.table == table ? registration.thread : NULL; }
+
+void end_doze(void) {
+    if (is_dozing && atomic_exchange(&is_dozing, false)) wake_hidden_thread(&sampling_thread);
+}
 
 static void start_cpu_timer(struct thread *thread) {
     thread->ticked_ns = read_clock(tick_clock_of(thread->tid));

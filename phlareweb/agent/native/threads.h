@@ -37,10 +37,16 @@ struct thread {
     } task_wait;
     struct wall_sample {
         int64_t at, cpu_ns; /* both clocks at the last sample */
+        uint64_t stack_hash;
         bool is_logged, has_call;
         int64_t repeated_ns, repeats; /* not yet logged */
     } wall;
 };
+
+extern struct hidden_thread sampling_thread;
+/* The sampling thread skips cycles, because the process is idle. */
+extern atomic_bool is_dozing;
+extern _Atomic uint64_t calls_begun, calls_ended;
 
 extern struct thread *threads;
 extern int thread_slots; /* slots in use are below this index */
@@ -54,6 +60,7 @@ void threads_reset_after_fork(void);
 struct thread *this_thread(void); /* NULL unless it has registered itself */
 struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
 void register_unknown_threads(void);
+void end_doze(void); /* async-signal-safe */
 
 /* The following need the lock. */
 void threads_start(void);
