@@ -13,7 +13,6 @@ const TITLES = new Map(Object.entries({
   'call_failures:failures': 'Failed calls', 'call_durations:calls': 'Duration histogram (calls)', 'call_durations:duration': 'Duration histogram (time)', 'call_samples:calls': 'Recorded calls (count)',
   'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
-  'outgoing:requests': 'Outgoing calls (count)', 'outgoing:duration': 'Outgoing calls (duration)', 'outgoing:errors': 'Outgoing calls (failed)',
   'call_queue:queued': 'Queued calls', 'call_queue:wait': 'Time in the queue',
   'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
