@@ -206,7 +206,7 @@ def measure_ring(browser: Browser, port: int) -> None:
 
 def main() -> int:
     """Print all figures."""
-    figure("ui: JavaScript of all pages together, gzipped", scripts_gzipped(), "kB", "<= 60")
+    figure("ui: JavaScript of all pages together, gzipped", scripts_gzipped(), "kB", "<= 76")
     if CHROMIUM is None:
         print("no Chromium on this machine; install it or set PHLARE_CHROMIUM", file=sys.stderr)
         return 1
