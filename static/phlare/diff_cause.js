@@ -86,7 +86,7 @@ export class Cause {
 
   table(headline, rows) {
     const link = (name) => element('button', { class: 'function-link', title: 'Source lines, callers and callees', onclick: () => this.onselect(name) }, name);
-    const omitted = rows.length > MAX_ROWS ? `: ${MAX_ROWS} of ${rows.length} changes` : '';
+    const omitted = rows.length > MAX_ROWS ? ` (${MAX_ROWS} of ${rows.length})` : '';
     return element('table', { class: 'cards-on-phones' }, element('caption', {}, headline + omitted),
       element('thead', {}, element('tr', {}, ...['Where', 'What', 'A → B', 'Cause'].map((title) => element('th', { scope: 'col' }, title)))),
       element('tbody', {}, ...rows.slice(0, MAX_ROWS).map(({ what, measure, before, after, cause, detail }) => element('tr', {},
