@@ -11,10 +11,11 @@ from pathlib import Path
 MAX_LOG_BYTES = 8 << 20
 
 _COLOURS = re.compile(rb"\x1b\[\d+m")
-#: Lines that report normal operation: our informational events, Redis' shutdown, and the result of a task.
+#: Lines that report normal operation: informational events, shutdowns, and the end of the compilation.
 _ROUTINE = re.compile(
     rb"\S+ +\| [\d:.]+ (?:INFO|DEBUG) "
     rb"|redis +\| .*(?:scheduling shutdown|requested shutdown|ready to exit)"
+    rb"|\S+ +\| worker: Warm shutdown"
     rb"|kernels +\| compiled "
 )
 _PROGRESS = re.compile(rb"kernels +\| compiling ")

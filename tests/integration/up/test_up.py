@@ -139,7 +139,7 @@ def test_a_terminal_shows_only_the_url_and_the_next_steps(tmp_path):
         up.kill()
         os.close(screen)
     assert re.search(rf"ready at http://127.0.0.1:{port} .*\n.*Next.*\n.*phlareweb demo.*\n.*phlare run", shown)
-    assert not re.search(r"INFO|^redis ", shown, re.MULTILINE), shown
+    assert not re.search(r"INFO|^redis |Warm shutdown", shown, re.MULTILINE), shown
     assert "INFO    ingester_serving" in (tmp_path / "run" / "up.log").read_text()
 
 
