@@ -117,7 +117,7 @@ def ignore_sigterm() -> None:
     """Ignore SIGTERM, because the process is about to exit."""
 
 def hook_fatal_signals() -> None:
-    """Log the stack of a thread that crashes, for each such signal that still has its default action."""
+    """Log the stack of a thread that crashes, unless the program has a handler that may recover."""
 
 def hook_exit() -> bool:
     """Prepare :func:`send_exit_status`; return whether the C library passes the status to exit handlers."""

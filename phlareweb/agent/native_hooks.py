@@ -25,7 +25,6 @@ _MONITORING_TOOL = 4
 def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     """Install all hooks. They stay installed, also in forks, and do nothing while the extension is not recording."""
     _hook_signals()
-    _native.hook_fatal_signals()
     _hook_locks(config.lock_label)
     _hook_exceptions()
     import_hooks.register("sqlalchemy.ext.asyncio", _hook_sqlalchemy_greenlets)

@@ -95,6 +95,7 @@ class NativeRecorder(Recorder):
         except BaseException:
             _native.stop()
             raise
+        _native.hook_fatal_signals()  # again in each fork, because uWSGI replaces the handlers before it forks
         if not self._has_hooks:
             self._has_hooks = True
             NO_LABELS.observe(describe_labels)

@@ -114,9 +114,8 @@ class ProfiledProcess:
 
     def ending(self) -> Ending:
         """Return how the process has ended, if it did so without a last message."""
-        status = self.exit_watch.status()
-        if status is None and self.log is not None and self.log.fatal_signal:
-            status = -self.log.fatal_signal
+        crash = 0 if self.log is None else self.log.fatal_signal  # uWSGI turns it into the exit status 1
+        status = -crash or self.exit_watch.status()
         may_be_victim = status in (None, -signal.SIGKILL)
         return Ending(status, may_be_victim and self.cgroup is not None and self.cgroup.claim_kill(time.monotonic()))
 

@@ -14,6 +14,8 @@
 #define MAX_DELIVERY_WAIT_NS (4 * SECOND)
 
 static struct { pid_t process_id; int connection, timeout_ms; } status_receiver;
+static struct sigaction previous_actions[NSIG];
+static bool has_hooked;
 
 static bool pause_until(int64_t deadline) {
     nanosleep(&(struct timespec){0, MILLISECOND}, NULL);
@@ -33,26 +35,41 @@ static void log_crash(int number) {
     log_unlock();
 }
 
-/* Ends the process as the default action would have. A fault recurs when the handler returns, so a core dump has the
+/* Ends the process as the previous action would have. A fault recurs when the handler returns, so a core dump has the
  * original address and registers. */
 static void on_fatal_signal(int number, siginfo_t *info, void *context) {
     (void)context;
     bool was_sent = !info || info->si_code <= 0;
-    if (process_id == 1 && info && was_sent && info->si_pid != 1) return; /* the kernel would have discarded it */
-    signal(number, SIG_DFL);
-    if (is_recording) log_crash(number);
+    bool is_default = previous_actions[number].sa_handler == SIG_DFL;
+    if (is_default && process_id == 1 && info && was_sent && info->si_pid != 1) return; /* as the kernel would */
+    sigaction(number, &previous_actions[number], NULL);
+    if (is_recording && (is_default || !was_sent)) log_crash(number);
     if (was_sent) raise(number);
+}
+
+/* No process survives a fault in the handlers of uWSGI and of the interpreter's faulthandler. Others, such as a JVM's,
+ * recover from faults. */
+static bool is_fatal_handler(int number, void (*handler)(int)) {
+    Dl_info library, interpreter;
+    if (number == SIGABRT || !dladdr((void *)handler, &library)) return false;
+    if (library.dli_sname && strncmp(library.dli_sname, "uwsgi_", strlen("uwsgi_")) == 0) return true;
+    /* A faulthandler that was enabled later passes the signal on to this file's handler, which would be a loop. */
+    return !has_hooked && dladdr((void *)Py_IsInitialized, &interpreter) &&
+           library.dli_fbase == interpreter.dli_fbase;
 }
 
 void hook_fatal_signals(void) {
     const int numbers[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
     for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
         struct sigaction action;
-        if (sigaction(numbers[index], NULL, &action) != 0 || action.sa_handler != SIG_DFL) continue;
+        if (sigaction(numbers[index], NULL, &action) != 0) continue;
+        if (action.sa_handler != SIG_DFL && !is_fatal_handler(numbers[index], action.sa_handler)) continue;
+        previous_actions[numbers[index]] = action;
         action = (struct sigaction){.sa_sigaction = on_fatal_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
         sigfillset(&action.sa_mask);
         sigaction(numbers[index], &action, NULL);
     }
+    has_hooked = true;
 }
 
 static void interrupt_wait(int number) { (void)number; }

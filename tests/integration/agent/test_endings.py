@@ -63,6 +63,16 @@ def test_a_script_is_a_run_with_its_exit_status(
     assert leaves(receiver, "deaths") == [ending] * (status < 0 and bool(failure))
 
 
+@pytest.mark.parametrize(("variable", "code"), [("1", ""), ("", "import faulthandler; faulthandler.enable()")])
+def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, variable: str, code: str) -> None:
+    code += "\nif os.fork() == 0: crash()\nprint(os.waitstatus_to_exitcode(os.wait()[1]))"
+
+    done = receiver.profile(python(code), PYTHONFAULTHANDLER=variable)
+
+    assert (int(done.stdout), done.stderr.count("Fatal Python error")) == (-signal.SIGSEGV, 1)
+    wait_for(lambda: receiver.total("deaths", "crash") == 1, 30, "the death arrives with its stack")
+
+
 def test_a_run_has_the_costs_of_all_its_processes(receiver: ProfileReceiver) -> None:
     code = f"""
 began = time.time_ns()

@@ -110,7 +110,8 @@ def wait_for_ledger(receiver: ProfileReceiver, client: Client) -> None:
 @contextmanager
 def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Sequence[str] = ()) -> Iterator[Client]:
     """Run a server, which ends with an orderly stop. Its uploader has then delivered everything."""
-    address, variables = f"127.0.0.1:{free_port()}", {"PIDS": str(folder), "PHLARE_AGENT_UPLOAD_SECONDS": "1"}
+    port = free_port()
+    address, variables = f"127.0.0.1:{port}", {"PIDS": str(folder), "PHLARE_AGENT_UPLOAD_SECONDS": "1"}
     program, *arguments = command.replace("ADDRESS", address).split()
 
     def send(path: str) -> object:
@@ -122,7 +123,7 @@ def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Seque
             return response.read()
 
     def listens() -> bool:
-        return program == "celery" or f":{int(address.rpartition(':')[2]):04X} " in Path("/proc/net/tcp").read_text()
+        return program == "celery" or f":{port:04X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text()
 
     with ExitStack() as stack:
         pool = stack.enter_context(ThreadPoolExecutor())
@@ -167,9 +168,7 @@ def test_each_started_call_is_finished_failed_or_running(
         client.succeed(1)
     wait_for_ledger(receiver, client)
 
-    # uWSGI handles the segmentation fault itself, and exits.
-    segfault = {"exit status 1", "unknown"} if server == "uwsgi" else {"signal SIGSEGV"}
-    expected = {"deadlock": SIGKILL, "native_hang": SIGKILL, "segfault": segfault}
+    expected = {"deadlock": SIGKILL, "native_hang": SIGKILL, "segfault": {"signal SIGSEGV"}}
     for found in (causes(receiver, "deaths"), causes(receiver, "failures")):
         assert [fault for fault, cause in found if cause in expected.get(fault, ())] == list(expected), found
         assert len(found) == len(expected), "a recycled or stopped worker is no death"
