@@ -95,7 +95,7 @@ def test_a_faster_task_that_waits_longer_in_its_queue_is_not_just_faster() -> No
 
     (mail,) = map(handler_document, comparison.handlers or ())
     assert (comparison.verdict, mail["queue_time_change"], mail["right"]["queue_ns"]) == ("changed", "grew", 1e10)
-    assert "waits 10000 ms in its queue, was 50" in text
+    assert "waits 10 s in its queue per run, was 50 ms" in text
 
 
 @pytest.mark.parametrize(("before_ms", "after_ms"), [(5, 90), (2000, 3500)])
