@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -11,8 +12,18 @@ from ingest.calls.summary import CallSummary
 from ingest.profiles.calls import Handler
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
+from ingest.releases.analysis.upgrades import Upgrade
+from ingest.releases.packages import read_upgrades
 from ingest.service_stats.endpoints import baseline_calls, baseline_handlers, breakdowns, slow_instance, total_durations
-from ingest.service_stats.line_table import NAMED_ROWS, LineCosts, LineRow, has_own_code, line_rows, time_parts
+from ingest.service_stats.line_table import (
+    NAMED_ROWS,
+    LineCosts,
+    LineRow,
+    explained_growth,
+    has_own_code,
+    line_rows,
+    time_parts,
+)
 from ingest.service_stats.reader import PageReader, narrowed
 from ingest.service_stats.scope import ComparedService, read_compared
 from ingest.service_stats.services import with_calls
@@ -60,14 +71,15 @@ def lines_document(compared: ComparedService, title: str) -> Document:
     in_range = service.handlers(compared.baseline_release).get(handler, CallSummary())
     before, earlier = baseline_calls(compared, handler, in_range)
     now, old = (breakdown.costs for breakdown in breakdowns(compared, sel, summary, before, earlier))
-    outlier = slow_instance(compared, sel)
+    outlier, rows = slow_instance(compared, sel), line_rows(now, old, has_own_code((*now, *old)))
+    upgrades = read_upgrades(compared.reader.querier, compared.reader.log, before, sel) if before else ()
     return {
         **_sides(compared),
         **_handler(handler),
         "calls": _calls(summary),
         "baseline_calls": _calls(earlier) if before else None,
         "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
-        "lines": [_line(row) for row in line_rows(now, old, has_own_code((*now, *old)))],
+        "lines": [_line(row, rows, upgrades) for row in rows],
     }
 
 
@@ -109,8 +121,14 @@ def _calls(summary: CallSummary) -> Document:
     return {"count": summary.calls, **means, "median_ns": summary.median_ns, "p95_ns": summary.p95_ns}
 
 
-def _line(row: LineRow) -> Document:
+def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) -> Document:
     site = row.shown.site
+    explanation = explained_growth(row, rows, upgrades) if upgrades else None
+    upgrade = explanation[1].upgrade if explanation else None
+    callers = [
+        {"name": f"{caller.function} ({caller.position})", "mean_ns": after or None, "baseline_ns": before or None}
+        for caller, before, after in row.by_caller()[:_MAX_LEAVES]
+    ]
     leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
     leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
     return {
@@ -121,6 +139,8 @@ def _line(row: LineRow) -> Document:
         "queries": row.now.part(CostKind.QUERIES),
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
         "callees": [{"name": leaf.shown.site.function, **_times(leaf)} for leaf in leaves[:_MAX_LEAVES]],
+        "callers": callers,
+        "upgrade": upgrade.title if upgrade else None,
     }
 
 

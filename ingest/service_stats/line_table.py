@@ -15,6 +15,7 @@ from ingest.profiles.stacks.source_listings import listings_of_function
 from ingest.profiles.stacks.weighted_stacks import FunctionKey, WeightedStacks, function_key
 from ingest.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
 from ingest.releases.analysis.thresholds import MIN_WORK_FRACTION
+from ingest.releases.analysis.upgrades import Upgrade
 from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.stack_costs import (
     DESTINATION_FILE,
@@ -34,6 +35,10 @@ NAMED_ROWS: Final = {
     OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
     OTHER_LINES: ("Smaller lines", ""),
 }
+#: A row's change is notable if it is this fraction of the table's larger column.
+NOTABLE_SHARE: Final = 0.1
+#: An upgrade is blamed only for a line that grew by this factor.
+_BLAMED_FACTOR: Final = 1.25
 KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
 _WAIT_NAMES: Final = {
     WaitReason.OUTGOING: "waiting for outgoing calls",
@@ -177,6 +182,9 @@ class LineRow(NamedTuple):
 
     def by_caller(self) -> list[SiteGrowth]:
         """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
+        site = self.shown.site
+        if site == OTHER_LINES or any(cost.line != site for cost in self.shown.costs):  # a sum, or a function's row
+            return []
         return split_by_caller(self.before.stacks, self.now.stacks)
 
     @property
@@ -193,6 +201,26 @@ class LineRow(NamedTuple):
             weighted_stacks(cost for cost in side.costs if cost.kind is CostKind.CPU or not is_work) for side in self
         )
         return GrowthPath.between(before, now)
+
+
+def explained_growth(
+    row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]
+) -> tuple[GrowthPath, Growth] | None:
+    """Return where one of a table's rows grew, and in which upgrade; None unless its growth is notable."""
+    is_work = row.has_more_work
+
+    def value(line: LineCosts) -> float:
+        return line.cpu if is_work else line.total
+
+    all_now, all_before = (sum(value(other[side]) for other in rows) for side in (0, 1))
+    least = NOTABLE_SHARE * max(all_now, all_before)
+    if row.shown.site == OTHER_LINES or not all_before or value(row.now) - value(row.before) < least:
+        return None
+    # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
+    is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
+    path = row.growth_path()
+    growth = path.explained(upgrades if is_clear else (), has_own_code(row.now.costs), is_work)
+    return None if growth is None else (path, growth)
 
 
 def landmarks(path: GrowthPath, growth: Growth) -> list[SiteGrowth]:

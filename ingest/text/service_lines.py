@@ -13,7 +13,7 @@ from ingest.time_units import NS_PER_MS
 
 _Document = Mapping[str, Any]
 _UNKNOWN: Final = "\N{EN DASH}"
-#: A function, statement or destination below a line is listed if it has this fraction of the endpoint's duration.
+#: A line's caller, callee, statement or destination is listed if it has this fraction of the endpoint's duration.
 _MIN_CALLEE_FRACTION: Final = 0.05
 
 
@@ -59,9 +59,11 @@ def line_table_lines(document: _Document) -> Iterator[str]:
             parts.append(f"{outgoing:.3g} outgoing call{'s' * (outgoing != 1)}")
         yield f"  {_compared(line, has_baseline)} {line['function']}{position}{': ' * bool(parts)}{', '.join(parts)}"
         yield from [f"      | {line['text']}"] if line["text"] else []
-        for callee in line["callees"]:
-            if max(callee["mean_ns"] or 0, callee["baseline_ns"] or 0) >= min_ns:
-                yield f"      {_compared(callee, has_baseline)} {callee['name']}"
+        yield from [f"      grew in the upgrade {line['upgrade']}"] if line["upgrade"] else []
+        for prefix, neighbors in (("", line["callees"]), ("called from ", line["callers"])):
+            for neighbor in neighbors:
+                if max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns:
+                    yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}"
 
 
 def _heading(document: _Document) -> str:

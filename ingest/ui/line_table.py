@@ -16,9 +16,10 @@ from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.service_stats.line_table import (
     KIND_NAMES,
     NAMED_ROWS,
-    OTHER_LINES,
+    NOTABLE_SHARE,
     LineCosts,
     LineRow,
+    explained_growth,
     has_own_code,
     landmarks,
     line_rows,
@@ -29,10 +30,8 @@ from ingest.ui.figures import shown_number, sign_of
 from ingest.ui.service_scope import ServiceScope
 
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
-#: A change is highlighted if it is this fraction of the larger column, and if the line changed by this factor.
-_NOTABLE_SHARE, _NOTABLE_FACTOR = 0.1, 1.5
-#: An upgrade is blamed only for a line that grew by this factor.
-_BLAMED_FACTOR: Final = 1.25
+#: A notable change is highlighted if the line changed by this factor.
+_NOTABLE_FACTOR: Final = 1.5
 #: A line that repeats a query or an outgoing call this often per call is marked as a possible N+1.
 _MANY_OPERATIONS: Final = 10
 #: By the file of their leaves, the costs with the number and with the time of operations.
@@ -63,7 +62,7 @@ class LineTable:
             return {}
         totals = [sum(row[side].total for row in rows) for side in (0, 1)]
         unsampled = sum(abs(row.now.total - row.before.total) for row in rows if row.now.site == NOT_SAMPLED)
-        least = _NOTABLE_SHARE * max(totals) + unsampled if before else math.inf
+        least = NOTABLE_SHARE * max(totals) + unsampled if before else math.inf
         named = [row for row in rows if row.now.is_at(wanted)]
         named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
         opened = max(named or rows, key=lambda row: max(0, _notable_change(row, least)))
@@ -113,10 +112,6 @@ class LineTable:
 
     def _origins(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
         """Return the callers of a helper's line, and the functions below a line that grew."""
-        if row.shown.site == OTHER_LINES:
-            return {}
-        if any(cost.line != row.shown.site for cost in row.shown.costs):  # the row of an innermost function
-            return self._growth(row, rows)
         callers = row.by_caller()
         return {
             "by_caller": [self._function(caller, caller.site.position) for caller in callers[:_MAX_CALLERS]],
@@ -125,23 +120,12 @@ class LineTable:
         }
 
     def _growth(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
-        is_work = row.has_more_work
-
-        def value(line: LineCosts) -> float:
-            return line.cpu if is_work else line.total
-
-        all_now, all_before = (sum(value(other[side]) for other in rows) for side in (0, 1))
-        least = _NOTABLE_SHARE * max(all_now, all_before)
-        if not all_before or value(row.now) - value(row.before) < least:
+        if (explanation := explained_growth(row, rows, self.upgrades)) is None:
             return {}
-        # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
-        is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
-        path = row.growth_path()
-        if (growth := path.explained(self.upgrades if is_clear else (), has_own_code(row.now.costs), is_work)) is None:
-            return {}
+        path, growth = explanation
         return {
             "upgrade": growth.upgrade.title if growth.upgrade else "",
-            "grown_title": f"Where {'its CPU time' if is_work else 'it'} grew, outermost first",
+            "grown_title": f"Where {'its CPU time' if row.has_more_work else 'it'} grew, outermost first",
             "grown": [self._function(function, library_name(function.site)) for function in landmarks(path, growth)],
         }
 

@@ -92,7 +92,7 @@ class NamedTimeResponse(serializers.Serializer):
 
 
 class ComparedTimeResponse(NamedTimeResponse):
-    """A function, SQL statement or destination below a line."""
+    """A function, SQL statement or destination below a line, or a caller above it."""
 
     baseline_ns = serializers.FloatField(allow_null=True)
 
@@ -110,6 +110,8 @@ class EndpointLineResponse(serializers.Serializer):
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
     callees = ComparedTimeResponse(many=True)
+    callers = ComparedTimeResponse(many=True, help_text="Empty unless the line has several callers.")
+    upgrade = serializers.CharField(allow_null=True, help_text="The changed package that contains the line's growth.")
 
 
 class OutlierResponse(serializers.Serializer):
