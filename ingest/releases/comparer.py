@@ -61,7 +61,9 @@ class PerCallComparer:
         if not is_cpu_time and by_function.value.verdict is ComparisonVerdict.UNSURE:
             narrowed = [self._narrowed(sel, log) for sel in sides]
             if narrowed != sides:
-                by_function = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
+                retried = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
+                # Narrowing changes a gauge's averages, so it must gain a verdict.
+                by_function = by_function if retried.value.verdict is ComparisonVerdict.UNSURE else retried
         comparison, upgrades = log.value(by_function), read_upgrades(self._querier, log, left, right)
         if is_cpu_time:
             comparison = self._with_calls(comparison, sides, log, smallest_change, upgrades)
