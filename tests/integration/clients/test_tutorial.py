@@ -14,17 +14,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 
 
-def test_the_tutorial_finds_the_line_and_gates_the_release(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_the_tutorial_finds_a_slow_line_and_one_that_hangs(shared_cluster: Cluster, tmp_path: Path) -> None:
     for name, code in re.findall(r"as `(\S+)`:\n\n```python\n(.*?)```", TUTORIAL, re.DOTALL):
         (tmp_path / name).write_text(code, encoding="utf-8")
-    _install, first_release, slower_release, gate, repair = re.findall(r"```sh\n(.*?)```", TUTORIAL, re.DOTALL)
+    _install, first_release, slower_release, gate, repair, hang, deaths = re.findall(
+        r"```sh\n(.*?)```", TUTORIAL, re.DOTALL
+    )
     (line,) = set(re.findall(r"shop\.py:\d+", TUTORIAL))
     variables = {
         **clean_environment(),
@@ -46,3 +48,8 @@ def test_the_tutorial_finds_the_line_and_gates_the_release(shared_cluster: Clust
     assert "FROM authors WHERE authors.id = ?" in table
     assert re.search(rf"GET /books .*runs 41 queries.* was 1, from {line}", run(gate, exit_code=1))
     run(repair)
+
+    (line,) = set(re.findall(r"hang\.py:\d+", TUTORIAL))
+    run(f"{hang.strip()} || true")
+    wait_for(lambda: run(deaths).startswith("1 death"), 60, "the death is stored")
+    assert re.search(rf"1 of GET /export for .* in export \(\S+{line}\)", run(deaths))
