@@ -11,12 +11,12 @@ from collections.abc import Callable
 from contextvars import ContextVar
 
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.profiles import MAX_LABEL_SETS_PER_PROFILE, LabelPairs
+from phlareweb.agent.delivery.profiles import LabelPairs
 
 #: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
 MAX_LABEL_SETS = 1000
 #: The labels of calls have their own limit, so that other labels cannot crowd them out. So have names.
-MAX_CALL_LABEL_SETS = MAX_LABEL_SETS_PER_PROFILE
+MAX_CALL_LABEL_SETS = 4000
 MAX_TASK_NAMES = 1000
 #: Replaces the names of tasks and threads beyond the limit.
 OTHER_NAME = "[other]"

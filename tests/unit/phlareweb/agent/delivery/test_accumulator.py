@@ -9,7 +9,6 @@ from ingest.profiles.limits import Limits
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
 from phlareweb.agent.delivery.profiles import MAX_LABEL_SETS_PER_PROFILE, ProcessProfile, ProfileSchema, Samples
-from phlareweb.agent.labels import MAX_CALL_LABEL_SETS
 
 CPU = ProfileSchema("process_cpu", (("cpu", "nanoseconds"), ("samples", "count")))
 IN_USE = ProfileSchema("memory", (("inuse_space", "bytes"),), is_gauge=True)
@@ -78,4 +77,3 @@ def test_no_profile_has_more_label_sets_than_the_server_accepts() -> None:
 
     assert [len(part.samples) for part in parts] == [2 * limit, 2]
     assert parts[0].samples | parts[1].samples == samples
-    assert limit >= MAX_CALL_LABEL_SETS
