@@ -36,7 +36,7 @@ class NoRecords:
     def note(self, *_noted: object) -> None:
         raise UnavailableError
 
-    record_rejection = note
+    record_rejection = pause_seconds = note
 
 
 @contextmanager
