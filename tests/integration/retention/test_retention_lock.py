@@ -16,7 +16,7 @@ from ingest.retention.service import RetentionResult
 from ingest.wiring import processes, retention
 from tests.integration.ring.conftest import Server
 
-pytestmark = [pytest.mark.integration, pytest.mark.django_db(transaction=True)]
+pytestmark = [pytest.mark.integration, pytest.mark.django_db]
 
 
 class Counted:
