@@ -9,10 +9,14 @@
 Releases up to 0.9.0 ignore ``oldest_version``, and delete WAL records that they cannot read. The guard makes them fail
 before they touch anything. It cannot tell 0.9.0 from 0.8.0, so it exists only while it protects something: once the
 upgrade is finished, and until the ingester stops with all its data uploaded.
+
+``up`` has one guard for its whole data directory. Its ingesters each add an entry to that guard, and keep their
+``lock`` as a file with their process id.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
@@ -26,12 +30,14 @@ from ingest.storage.files.versions import check_version
 VERSION_FILE: Final = "oldest_version"
 #: The release that introduced the newest format of WAL records and blocks. Raise it with each new format.
 OLDEST_VERSION: Final = "0.9.0"
+#: Relative to the data directory. Up to 0.9.0, ``up`` writes this file before it starts a process.
+UP_GUARD: Final = "run/web-logging.json"
 
 _GUARD_README: Final = f"""\
 This folder stops phlareweb 0.9.0 and earlier, because an ingester has data that is not uploaded yet.
 Releases before {OLDEST_VERSION} would delete that data. Start the later release and stop it with
 PHLARE_FLUSH_ON_SHUTDOWN=1, which uploads the data and removes this folder.
-To start {OLDEST_VERSION} itself, you can simply delete this folder and each ingesters/ID/lock.
+To start {OLDEST_VERSION} itself, you can simply delete this folder.
 """
 
 
@@ -42,9 +48,10 @@ def check_directory(directory: Path, version: str) -> None:
         check_version(f"The directory {directory}", oldest, version)
 
 
-def is_guarded(directory: Path) -> bool:
-    """Return whether releases up to 0.9.0 are kept out of an ingester's directory."""
-    return (directory / LOCK_NAME).is_dir()
+def is_guarded(data_dir: Path) -> bool:
+    """Return whether any ingester of a data directory has to keep releases up to 0.9.0 out."""
+    guards = (*data_dir.glob(f"{UP_GUARD}/*"), *data_dir.glob(f"ingesters/*/{LOCK_NAME}"))
+    return any(map(Path.is_dir, guards))
 
 
 def write_guard(path: Path) -> None:
@@ -57,6 +64,13 @@ def write_guard(path: Path) -> None:
             (path / "README").write_text(_GUARD_README, encoding="ascii")
 
 
+def _is_guarded_by_parent(data_dir: Path) -> bool:
+    """Return whether ``up`` started this process and has a guard. One that a crash left stops no other launcher."""
+    with suppress(OSError, ValueError):
+        return int((data_dir / "run" / "up.lock").read_bytes()) == os.getppid() and (data_dir / UP_GUARD).is_dir()
+    return False
+
+
 class IngesterLock:
     """The lock on an ingester's directory. Markers that cannot be written are skipped: a full disk must allow reads."""
 
@@ -65,7 +79,9 @@ class IngesterLock:
         self._directory = directory
         self._version = version
         self._is_guard_enabled = is_guard_enabled
-        self._guard = directory / LOCK_NAME
+        self._legacy_path, data_dir = directory / LOCK_NAME, directory.parent.parent
+        is_shared = _is_guarded_by_parent(data_dir) and not self._legacy_path.is_dir()
+        self._guard = data_dir / UP_GUARD / directory.name if is_shared else self._legacy_path
         self._lock = DirectoryLock(directory, "ingester.lock")
         self._legacy_lock = DirectoryLock(directory)
 
@@ -74,7 +90,7 @@ class IngesterLock:
         check_directory(self._directory, self._version)
         self._lock.acquire()
         try:
-            if not self._guard.is_dir():
+            if not self._legacy_path.is_dir():
                 self._legacy_lock.acquire()
         except BaseException:
             self._lock.release()
@@ -90,7 +106,7 @@ class IngesterLock:
         elif self._guard.is_dir():
             with suppress(OSError):
                 shutil.rmtree(self._guard)
-                self._guard.touch()  # the backup of 0.9.0 finds ingesters by this name
+                self._legacy_path.touch()  # the backup of 0.9.0 finds ingesters by this name
         self._legacy_lock.release()
         self._lock.release()
 

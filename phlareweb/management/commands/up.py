@@ -27,7 +27,7 @@ from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storage_format import is_guard_enabled, is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.database_version import reject_newer_database
-from ingest.ingester.ingester_lock import check_directory, is_guarded, write_guard
+from ingest.ingester.ingester_lock import UP_GUARD, check_directory, is_guarded, write_guard
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
@@ -319,17 +319,14 @@ def _lock(run_dir: Path) -> Iterator[None]:
 
 @contextmanager
 def _guard(options: Options) -> Iterator[None]:
-    """Stop ``up`` of releases up to 0.9.0 for as long as an ingester's directory stops their ingesters.
-
-    It would otherwise run its worker on the data, and restart its ingesters for ever.
-    """
-    path = options.run_dir / "web-logging.json"  # they write this file before they start a process
+    """Stop ``up`` of releases up to 0.9.0 for as long as an ingester has data that is not uploaded."""
+    path = options.data_dir / UP_GUARD
     if options.redis_command or is_guard_enabled():
         write_guard(path)
     try:
         yield
     finally:
-        if not any(map(is_guarded, options.data_dir.glob("ingesters/*/"))):
+        if not is_guarded(options.data_dir):
             shutil.rmtree(path, ignore_errors=True)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import pytest
 import xxhash
 
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
-from ingest.ingester.ingester_lock import OLDEST_VERSION, VERSION_FILE, IngesterLock
+from ingest.ingester.ingester_lock import OLDEST_VERSION, UP_GUARD, VERSION_FILE, IngesterLock, is_guarded, write_guard
 from ingest.ingester.local_blocks import UPLOADED_MARK
 from ingest.storage.files.errors import NewerFormatError
 from ingest.storage.wal.format import RecordKind
@@ -124,6 +125,20 @@ def test_earlier_releases_are_kept_from_data_that_is_not_uploaded(
         lock.release(is_uploaded)
         assert can_earlier_release_start(tmp_path) == (is_uploaded or finished == "never")
     assert (tmp_path / VERSION_FILE).read_text() == f"{OLDEST_VERSION}\n"
+
+
+@pytest.mark.parametrize("is_uploaded", [False, True])
+def test_the_guard_of_up_is_needed_until_all_data_is_uploaded(tmp_path: Path, is_uploaded: bool) -> None:
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run" / "up.lock").write_text(f"{os.getppid()}\n")
+    write_guard(tmp_path / UP_GUARD)
+    assert not is_guarded(tmp_path)
+    lock = IngesterLock(tmp_path / "ingesters" / "a", OLDEST_VERSION, lambda: True)
+    lock.acquire()
+    assert is_guarded(tmp_path)
+    assert (tmp_path / "ingesters" / "a" / "lock").read_text() == f"{os.getpid()}\n"
+    lock.release(is_uploaded)
+    assert is_guarded(tmp_path) != is_uploaded
 
 
 def test_a_running_earlier_release_keeps_its_directory(tmp_path: Path) -> None:
