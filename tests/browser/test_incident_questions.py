@@ -53,6 +53,8 @@ def ask(cluster, incident):
     def ask(command, tool, service, **options):
         options = {"from": str(incident.start_ms - 600_000), "until": str(incident.end_ms), **options}
         flags = [f"--{name}={value}" for name, value in options.items()]
+        if command == "running":
+            flags = [f"--at={options['until']}"]
         arguments = [Path(sys.executable).with_name("phlare"), command, service, f"--url={url}", *flags]
         output = subprocess.run(arguments, capture_output=True, text=True, check=True).stdout
         with ThreadPoolExecutor(1) as pool:  # Playwright occupies this thread's event loop

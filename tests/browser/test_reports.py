@@ -64,7 +64,7 @@ def test_the_demo_report_shows_the_regressed_function_its_flame_graphs_and_its_s
     picture(offline, "report-file")
     page.emulate_media(media="print")
     expect(page.locator("html")).to_have_attribute("data-theme", "light")
-    expect(page.get_by_label("Service")).to_be_hidden()
+    expect(page.locator("select[name=service]")).to_be_hidden()
     shows_cause_picture_and_line(page)
 
 

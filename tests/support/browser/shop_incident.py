@@ -93,8 +93,8 @@ def slug(text):
     return text.lower()
 """
 USUAL_SECONDS, SLOW_SECONDS = 0.02, 0.4
-#: A slow host is named after five steps of ten seconds.
-_USUAL_PHASE_SECONDS, _SLOW_PHASE_SECONDS = 25, 60
+#: A slow host is named after five steps of 15 seconds.
+_USUAL_PHASE_SECONDS, _SLOW_PHASE_SECONDS = 25, 80
 _MIN_REQUESTS = 60
 
 
