@@ -89,6 +89,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return True if stage and not is_collected(collection_path, stage) else None
 
 
+@pytest.hookimpl(optionalhook=True)  # some tests run pytest without xdist
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
     stage = _stage(config)
     return stage and (stage.workers or len(os.sched_getaffinity(0)) + 1)

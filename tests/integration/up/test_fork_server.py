@@ -62,7 +62,7 @@ def test_an_interrupt_during_loading_starts_no_more_processes(tmp_path: Path) ->
             stderr=subprocess.STDOUT,
         )
     try:
-        wait_for(lambda: b"redis " in log.read_bytes(), 60, "the first processes are started")
+        wait_for((tmp_path / "data" / "redis" / "redis.sock").exists, 60, "the first processes are started")
         up.send_signal(signal.SIGINT)
         assert up.wait(60) == 0
         assert b"ingester-0 " not in log.read_bytes()
