@@ -72,7 +72,7 @@ def bench_cluster(folder: Path, seconds: float, turns: int) -> None:
         assert not any(load.errors for load in found), "every push is stored"
         figures, of_one = _figures(found), _figures(loads[1])
         for name, value in figures.items():
-            note = f"{value / of_one[name]:.2f} of that with one Redis" if name in of_one else ""
+            note = f"{value / of_one[name]:.2f} of that with one Redis" if of_one.get(name) else ""
             show(f"{count} Redis: {name}", value, "1/s" if name == "pushes" else "ms", note=note)
 
 
