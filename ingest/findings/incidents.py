@@ -14,7 +14,7 @@ from ingest.incidents.history import DurationHistory
 from ingest.incidents.reader import IncidentReader
 from ingest.time_units import MS_PER_SECOND
 
-#: The profiles of one upload go to different ingesters, so those of the last moments may be incomplete.
+#: The profiles of one upload go to different ingesters, so the newest upload may be incomplete.
 _SETTLED_MS: Final = 3 * MS_PER_SECOND
 
 

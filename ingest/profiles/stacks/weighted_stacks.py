@@ -26,7 +26,7 @@ FunctionKey = tuple[str, str]
 
 
 def function_key(name: str, file: str) -> FunctionKey:
-    """Return what identifies a library's function in any environment."""
+    """Return a function's name and its path without the installation prefix."""
     return name, _INSTALLATION.sub("", file)
 
 
