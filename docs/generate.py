@@ -9,6 +9,7 @@ import re
 import tempfile
 import tomllib
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 import click
@@ -55,67 +56,100 @@ def limits_page() -> Iterator[str]:
         yield _table(("name, variable", "default", "meaning"), rows)
 
 
+@dataclass(frozen=True)
+class _CommandHelp:
+    """The help of a click or argparse command."""
+
+    name: str
+    #: The positional arguments, as in a usage line.
+    operands: Sequence[str]
+    description: str
+    #: The syntax and the meaning of each argument that has a help text.
+    arguments: Sequence[tuple[str, str]]
+    epilog: str
+    subcommands: Sequence[_CommandHelp]
+
+
 def client_page() -> Iterator[str]:
+    commands = [
+        _argparse_help(name, run._parser(), _CLIENT_OPTIONS) if name == "run" else _click_help(name, command)
+        for name, command in cli.commands.items()
+    ]
+    queries = [command for command in commands if "[SELECTOR]" in command.operands]
+    shared = [row for row in queries[0].arguments if all(row in query.arguments for query in queries)]
     yield "# Client commands"
     yield "[The `phlare` command](cli.md) describes the common options and the exit codes."
-    for name, command in cli.commands.items():
-        if name == "run":
-            yield from _argparse_command("phlare run", run._parser(), _CLIENT_OPTIONS)
-        else:
-            yield from _click_command(f"phlare {name}", command)
+    yield "Every command with a `SELECTOR` also has these options:"
+    yield _arguments(shared)
+    for command in commands:
+        yield from _section("phlare", command, shared if command in queries else ())
 
 
 def server_page() -> Iterator[str]:
     yield "# Server commands"
     yield "Run these on the server's machine. Django's `check`, `createsuperuser`, `migrate` and `shell` also work."
-    common = frozenset(flag for one in BaseCommand().create_parser("", "")._actions for flag in one.option_strings)
+    common = frozenset(
+        flag for action in BaseCommand().create_parser("", "")._actions for flag in action.option_strings
+    )
     for name, app in sorted(get_commands().items()):
         if app in ("ingest", "phlareweb") and name not in _OMITTED_COMMANDS:
             parser = load_command_class(app, name).create_parser("phlareweb", name)
-            yield from _argparse_command(f"phlareweb {name}", parser, common)
+            yield from _section("phlareweb", _argparse_help(name, parser, common))
 
 
-def _click_command(name: str, command: click.Command) -> Iterator[str]:
+def _click_help(name: str, command: click.Command) -> _CommandHelp:
     context = click.Context(command)
-    yield _heading(name)
-    yield f"`{name} {' '.join(command.collect_usage_pieces(context))}`"
-    yield from _paragraphs(command.help)
-    records = [one.get_help_record(context) for one in command.params if _CLIENT_OPTIONS.isdisjoint(one.opts)]
-    yield _arguments(record for record in records if record)
-    yield from _paragraphs(command.epilog)
-    if isinstance(command, click.Group):
-        for action, subcommand in command.commands.items():
-            yield from _click_command(f"{name} {action}", subcommand)
+    records = [param.get_help_record(context) for param in command.params if _CLIENT_OPTIONS.isdisjoint(param.opts)]
+    subcommands = command.commands if isinstance(command, click.Group) else {}
+    return _CommandHelp(
+        name=name,
+        operands=[piece for param in command.params for piece in param.get_usage_pieces(context)],
+        description=command.help or "",
+        arguments=[record for record in records if record and record[1]],
+        epilog=command.epilog or "",
+        subcommands=[_click_help(word, subcommand) for word, subcommand in subcommands.items()],
+    )
 
 
-def _argparse_command(name: str, parser: argparse.ArgumentParser, common: frozenset[str]) -> Iterator[str]:
+def _argparse_help(name: str, parser: argparse.ArgumentParser, common: frozenset[str]) -> _CommandHelp:
     # argparse has no public way to list arguments, and its help text differs between Python versions.
-    rows, subcommands = [], {}
+    operands, arguments, subcommands = [], [], []
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
-            subcommands = action.choices
             for choice in action._choices_actions:
-                subcommands[choice.dest].description = choice.help[0].upper() + choice.help[1:] + "."
+                subparser = action.choices[choice.dest]
+                subparser.description = choice.help[0].upper() + choice.help[1:] + "."
+                subcommands.append(_argparse_help(choice.dest, subparser, common))
         elif action.help != argparse.SUPPRESS and common.isdisjoint(action.option_strings):
             value = "" if action.nargs == 0 else action.metavar or "|".join(action.choices or [action.dest.upper()])
             if action.nargs in ("?", "*"):
                 value = f"[{value}]"
-            rows.append((f"{', '.join(action.option_strings)} {value}".strip(), (action.help or "") % vars(action)))
-    yield _heading(name)
-    yield from _paragraphs(parser.description)
-    yield _arguments(rows)
-    yield from _paragraphs(parser.epilog)
-    for word, subcommand in subcommands.items():
-        yield from _argparse_command(f"{name} {word}", subcommand, common)
+            if not action.option_strings:
+                operands.append(value)
+            if action.option_strings or action.help:
+                syntax = f"{', '.join(action.option_strings)} {value}".strip()
+                arguments.append((syntax, (action.help or "") % vars(action)))
+    return _CommandHelp(name, operands, parser.description or "", arguments, parser.epilog or "", subcommands)
 
 
-def _heading(command: str) -> str:
-    return f"{'#' * len(command.split())} {command}"
+def _section(program: str, command: _CommandHelp, omitted: Sequence[tuple[str, str]] = ()) -> Iterator[str]:
+    yield f"## {program} {command.name}"
+    if not set(command.operands) <= dict(command.arguments).keys():
+        yield f"`{' '.join([program, command.name, *command.operands])}`"
+    yield from _paragraphs(command.description)
+    yield _arguments(row for row in command.arguments if row not in omitted)
+    rows = []
+    for subcommand in command.subcommands:
+        usage = " ".join([command.name, subcommand.name, *subcommand.operands])
+        rows.append((f"`{usage}`", "", _escaped(f"{subcommand.description} {subcommand.epilog}")))
+        rows.extend(("", f"`{syntax}`", _escaped(meaning)) for syntax, meaning in subcommand.arguments)
+    yield _table(("command", "argument", "meaning"), rows)
+    yield from _paragraphs(command.epilog)
 
 
-def _paragraphs(text: str | None) -> Iterator[str]:
+def _paragraphs(text: str) -> Iterator[str]:
     """Convert help text to Markdown. A paragraph with indented lines, or with click's marker, is preformatted."""
-    for paragraph in inspect.cleandoc(text or "").split("\n\n"):
+    for paragraph in inspect.cleandoc(text).split("\n\n"):
         if re.search("^[ \b]", paragraph, re.MULTILINE):
             yield "```text\n" + paragraph.replace("\b\n", "") + "\n```"
         else:
@@ -135,7 +169,7 @@ def _table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def _escaped(text: str) -> str:
     """Escape what Markdown would interpret, except inside backticks."""
-    return re.sub(r"(`[^`]*`)|[*<]|(?<![^\W_])_", lambda found: found[1] or "\\" + found[0], text)
+    return re.sub(r"(`[^`]*`)|[*<]|(?<![^\W_])_", lambda match: match[1] or "\\" + match[0], text)
 
 
 def main() -> None:
