@@ -26,8 +26,8 @@ DOCS = Path(__file__).resolve().parent
 DESCRIPTIONS = DOCS.parent / "phlareweb" / "config" / "descriptions.toml"
 #: Django's own commands, which the project only adapts, and the alias of the client.
 _OMITTED_COMMANDS = frozenset({"makemigrations", "migrate", "shell", "phlare"})
-#: Options that nearly every client command has. cli.md describes them once.
-_CLIENT_OPTIONS = frozenset({"--url", "--token", "--tenant", "--json", "--help"})
+#: Options that most client commands have. cli.md or the top of the page describes them once.
+_CLIENT_OPTIONS = frozenset({"--url", "--token", "--tenant", "--json", "--help", "--until"})
 
 
 def settings_page() -> Iterator[str]:
@@ -79,6 +79,7 @@ def client_page() -> Iterator[str]:
     shared = [row for row in queries[0].arguments if all(row in query.arguments for query in queries)]
     yield "# Client commands"
     yield "[The `phlare` command](cli.md) describes the common options and the exit codes."
+    yield "Every `--from` has a matching `--until`, by default now (`phlare sql`: no end)."
     yield "Every command with a `SELECTOR` also has these options:"
     yield _arguments(shared)
     for command in commands:
