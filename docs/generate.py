@@ -119,14 +119,15 @@ def _argparse_help(name: str, parser: argparse.ArgumentParser, common: frozenset
         if isinstance(action, argparse._SubParsersAction):
             for choice in action._choices_actions:
                 subparser = action.choices[choice.dest]
-                subparser.description = choice.help[0].upper() + choice.help[1:] + "."
+                summary = choice.help or ""
+                subparser.description = summary[:1].upper() + summary[1:] + "."
                 subcommands.append(_argparse_help(choice.dest, subparser, common))
         elif action.help != argparse.SUPPRESS and common.isdisjoint(action.option_strings):
             value = "" if action.nargs == 0 else action.metavar or "|".join(action.choices or [action.dest.upper()])
             if action.nargs in ("?", "*"):
                 value = f"[{value}]"
             if not action.option_strings:
-                operands.append(value)
+                operands.append(str(value))
             if action.option_strings or action.help:
                 syntax = f"{', '.join(action.option_strings)} {value}".strip()
                 arguments.append((syntax, (action.help or "") % vars(action)))
