@@ -70,7 +70,8 @@ class RingReader:
             data += self._memory[start:end]
             position += end - start
             first_page, last_page = start - start % mmap.PAGESIZE, end - end % mmap.PAGESIZE
-            with suppress(OSError):  # gVisor cannot free the pages
-                self._memory.madvise(mmap.MADV_REMOVE, first_page, last_page - first_page)
+            if last_page > first_page:
+                with suppress(OSError):  # gVisor cannot free the pages
+                    self._memory.madvise(mmap.MADV_REMOVE, first_page, last_page - first_page)
         self._header[_READ] = written
         return data

@@ -14,6 +14,9 @@ from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
 
+#: Events are decoded in batches of this size, or when they are needed. Small batches find the processor's caches cold.
+_BATCH_BYTES = 128 * 1024
+
 
 class EventLog:
     """No method raises, because one damaged log must not end the uploads of the other processes.
@@ -25,6 +28,7 @@ class EventLog:
         """Map the log, and close ``descriptor``."""
         self._aggregator, self._notice = EventAggregator(settings, os.urandom), notice
         self._ring: RingReader | None = None
+        self._undecoded = bytearray()
         self._slots: list[CallSlot] = []  #: as of the last :meth:`running_calls`
         with self._guard():
             self._ring = RingReader(descriptor)
@@ -43,7 +47,7 @@ class EventLog:
     def running_calls(self) -> dict[int, RunningCall]:
         """Return the calls that are running, by id."""
         self._slots = [] if self._ring is None else self._ring.running_calls()
-        self.read()
+        self.read(min_bytes=1)
         calls: dict[int, RunningCall] = {}
         with self._guard():
             calls |= self._aggregator.running_calls(self._slots)
@@ -56,17 +60,20 @@ class EventLog:
         except (LookupError, TypeError):  # the log is damaged
             return LastStacks()
 
-    def read(self) -> None:
-        """Decode the new events, which makes room for more."""
+    def read(self, min_bytes: int = _BATCH_BYTES) -> None:
+        """Take the new events, which makes room for more. Decode them once there are ``min_bytes``."""
         if self._ring is not None:
             with self._guard():
-                self._aggregator.feed(self._ring.read())
+                self._undecoded += self._ring.read()
+                if len(self._undecoded) >= min_bytes:
+                    batch, self._undecoded = self._undecoded, bytearray()
+                    self._aggregator.feed(bytes(batch))
                 if self._ring.lost_events:
                     self._notice("some samples or calls were dropped: the uploader process could not keep up")
 
     def take(self, is_flush: bool) -> list[ProcessProfile]:
         """Return the profiles since the last call. Unless ``is_flush``, the last few seconds may follow later."""
-        self.read()
+        self.read(min_bytes=1)
         profiles = []
         with self._guard():
             if is_flush:

@@ -33,7 +33,7 @@ from phlareweb.agent.schemas import SamplesBySchema
 
 #: Half of the server's default limit for one profile.
 _MAX_SAMPLES = 50_000
-#: The minimum time between two reads of the event logs. Decoding is cheaper in larger batches.
+#: The minimum time between two reads of the event logs.
 _READ_SECONDS = 0.9
 #: Below the default body limit of nginx, and small enough for the server's deadline. That is about 20 web workers.
 _MAX_REQUEST_BYTES = 1_000_000

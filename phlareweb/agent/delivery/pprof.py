@@ -6,6 +6,7 @@ One uploader encodes the profiles of all workers, so tables are built as a whole
 from __future__ import annotations
 
 import gzip
+from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import chain, count, repeat
@@ -40,22 +41,24 @@ def encode_pprof(
     """
     schema, samples = profile.schema, profile.samples
     stacks, label_sets = dict.fromkeys(map(itemgetter(0), samples)), dict.fromkeys(map(itemgetter(1), samples))
-    locations = _numbered(chain.from_iterable(stacks), first=1)
+    locations: _Ids[Frame] = _new_table(first=1)
+    functions: _Ids[_Function] = _new_table(first=1)
+    strings: _Ids[str] = _new_table(first=1) | {"": b"\0"}
+    location_ids = {stack: b"".join(map(locations.__getitem__, stack)) for stack in stacks}
     system_name_of = (system_names or {}).get
-    function_of_location = [(frame[0], system_name_of(frame, ""), frame[1]) for frame in locations]
-    functions = _numbered(function_of_location, first=1)
+    function_ids = [functions[frame[0], system_name_of(frame, ""), frame[1]] for frame in locations]
+    encoded_functions = _functions(functions, strings)
     own_files = {file for _, _, file in functions if installed_package(file) in packages} if packages else set()
     pairs = dict.fromkeys(chain(schema.sample_types, [schema.period_type], *label_sets))
-    strings = _numbered(chain([""], *functions, *pairs, [APPLICATION_MAPPING] if own_files else ()), first=0)
     encoded_pairs = {pair: _PAIR % (strings[pair[0]], strings[pair[1]]) for pair in pairs}
 
     parts = _fields(1, map(encoded_pairs.__getitem__, schema.sample_types))
-    parts += _fields(2, _samples(samples, stacks, locations, label_sets, encoded_pairs))
+    parts += _fields(2, _samples(samples, location_ids, label_sets, encoded_pairs))
     if own_files:
         # The flags say that functions, files and lines are known, so that no tool looks for a binary.
         parts += _fields(3, [b"\x08\x01\x28%b\x38\x01\x40\x01\x48\x01" % strings[APPLICATION_MAPPING]])
-    parts += _fields(4, _locations(locations, map(functions.__getitem__, function_of_location), own_files))
-    parts += _fields(5, _functions(functions, strings))
+    parts += _fields(4, _locations(locations, function_ids, own_files))
+    parts += _fields(5, encoded_functions)
     parts += _fields(6, map(_encoded, strings))
     parts += _integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9)
     parts += _fields(11, [encoded_pairs[schema.period_type]])
@@ -72,21 +75,19 @@ def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> by
     return _fields(1, encoded)
 
 
-def _numbered(keys: Iterable[_Key], first: int) -> _Ids[_Key]:
-    """Number the distinct keys in the order of their first appearance."""
-    return dict(zip(dict.fromkeys(keys), map(_small_varint, count(first)), strict=False))
+def _new_table(first: int) -> _Ids[_Key]:
+    """Return a table that numbers each key when it is first looked up."""
+    return defaultdict(map(_small_varint, count(first)).__next__)
 
 
 def _samples(
     samples: Samples,
-    stacks: Iterable[Stack],
-    locations: _Ids[Frame],
+    location_ids: Mapping[Stack, bytes],
     label_sets: Iterable[LabelPairs],
     encoded_pairs: Mapping[tuple[str, str], bytes],
 ) -> Iterator[bytes]:
     label_field = {pair: b"\x1a%c%b" % (len(encoded), encoded) for pair, encoded in encoded_pairs.items()}.__getitem__
     label_fields = {labels: b"".join(map(label_field, labels)) for labels in label_sets}
-    location_ids = {stack: b"".join(map(locations.__getitem__, stack)) for stack in stacks}
     for (stack, labels), values in samples.items():
         ids, packed = location_ids[stack], b"".join(map(_varint, values))
         yield _SAMPLE % (_small_varint(len(ids)), ids, _small_varint(len(packed)), packed, label_fields[labels])

@@ -25,7 +25,7 @@ class ProcessState(NamedTuple):
 def read_file(pid: int, name: str) -> bytes:
     """Return the content of ``/proc/<pid>/<name>``. It is empty if the process has exited or access is denied."""
     try:
-        with open(f"/proc/{pid}/{name}", "rb") as file:
+        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
             return file.read()
     except (FileNotFoundError, ProcessLookupError, PermissionError):
         return b""
