@@ -77,7 +77,8 @@ static void take_slot(struct call *call) {
     if (!call->slot) return;
     slot_owners[call->slot - 1] = call;
     calls_begun++;
-    end_doze();
+    end_doze(&sampling_thread);
+    end_doze(&task_thread);
     log_lock();
     publish(call);
     log_unlock();

@@ -15,7 +15,11 @@
 /* A young thread is sampled at every tick, because it may end before the next sample. */
 #define YOUNG_SAMPLES 8
 #define MAX_CALLERS 6
-#define MIN_UTILIZATION 0.1
+/* The configured rate applies from this utilization. Below it, the rate per CPU second rises up to tenfold. */
+#define BUSY_UTILIZATION 0.3
+#define MIN_STRIDE_SHARE 0.1
+/* Two ticks within this time are work. A single one may have hit the housekeeping of an idle process. */
+#define MAX_TICK_GAP_NS (50 * MILLISECOND)
 
 /* What a Python thread does while a library's thread works. `attribution.CallerState` has the same values. */
 enum caller_state { CALLER_RUNS, CALLER_WAITS, CALLER_SLEEPS, CALLER_UNRELATED };
@@ -99,13 +103,19 @@ static int count_ticks(struct thread *thread) {
     return (int)Py_MAX(1, (thread->ticked_ns - previous_ns + tick_ns / 2) / tick_ns);
 }
 
+static void end_doze_for_work(void) {
+    static _Atomic int64_t ticked_at;
+    int64_t now = read_clock(CLOCK_MONOTONIC);
+    if (now - atomic_exchange(&ticked_at, now) < MAX_TICK_GAP_NS) end_doze(&sampling_thread);
+}
+
 static void on_timer(int number, siginfo_t *info, void *context) {
     (void)number, (void)context;
     unsigned slot = (unsigned)info->si_value.sival_int;
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];
     int saved_errno = errno;
-    end_doze();
+    if (sampling_thread.is_dozing) end_doze_for_work();
     thread->ticks += count_ticks(thread);
     if (thread->ticks >= thread->stride && log_try_lock()) {
         if (thread->tid == current_tid()) log_sample(thread);
@@ -115,7 +125,9 @@ static void on_timer(int number, siginfo_t *info, void *context) {
 }
 
 /* A process that is mostly idle can afford more samples per CPU second, and needs them to be accurate. */
-void set_cpu_utilization(double cores) { mean_stride = ticks_per_period * Py_MAX(MIN_UTILIZATION, Py_MIN(cores, 1.0)); }
+void set_cpu_utilization(double cores) {
+    mean_stride = ticks_per_period * Py_MAX(MIN_STRIDE_SHARE, Py_MIN(cores / BUSY_UTILIZATION, 1.0));
+}
 
 bool cpu_start(int64_t period_ns) {
     if (!timers_start(on_timer)) return false;

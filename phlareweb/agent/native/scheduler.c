@@ -1,7 +1,7 @@
 /* The sampling thread, which never needs the GIL. It takes the wall-clock samples, polls event loops and the threads
  * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load.
  *
- * In an idle process it dozes: it takes fewer samples, the longer nothing has changed. A call or a CPU tick wakes it.
+ * In an idle process it dozes: it takes fewer samples, the longer nothing has changed. A call or CPU work wakes it.
  */
 #include "scheduler.h"
 
@@ -26,10 +26,8 @@
 #define MAX_UNREAD_INTERVALS 30
 /* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
 #define POLLING_PER_CPU_TIME 5
-/* A doze is this fraction of the idle time so far, which bounds the error if a thread changes its wait. */
-#define DOZE_DIVISOR 10
-#define MAX_DOZE_NS SECOND
 #define MAX_IDLE_UTILIZATION 0.01
+#define LONG_IDLE_NS (10 * SECOND)
 
 /* The period over which the load is measured. */
 struct window {
@@ -56,6 +54,9 @@ static struct window open_window(int64_t now) {
                            .process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID), .sleeps = count_sleeps()};
 }
 
+/* Such a process only does housekeeping, which is not worth polling for, even if the ticks miss it. */
+static bool is_long_idle(int64_t now) { return state.has_dozed && now - state.idle_since >= LONG_IDLE_NS; }
+
 static void adapt_rates(int64_t now) {
     struct window ended = state.window, next = state.window = open_window(now);
     int64_t own_ns = next.own_ns - ended.own_ns, cpu_ns = next.process_ns - ended.process_ns - own_ns;
@@ -63,7 +64,7 @@ static void adapt_rates(int64_t now) {
     log_lock();
     set_cpu_utilization(state.utilization);
     /* At most until the end of the next window, which may be one pause late. */
-    if (is_in_step_with_ticks(ended.start, now, cpu_ns, next.sleeps - ended.sleeps))
+    if (!is_long_idle(now) && is_in_step_with_ticks(ended.start, now, cpu_ns, next.sleeps - ended.sleeps))
         sample_twice_until(now + Py_MIN(POLLING_PER_CPU_TIME * cpu_ns, WINDOW_NS + MAX_PAUSE_NS));
     log_unlock();
     double share = IDLE_CPU_SHARE - (IDLE_CPU_SHARE - BUSY_CPU_SHARE) * Py_MIN(state.utilization, 1.0);
@@ -122,15 +123,6 @@ static void run_cycle(int64_t now) {
     if (now - state.interval_start >= INTERVAL_NS) next_interval(now);
 }
 
-/* Returns the time until the next cycle. */
-static int64_t next_pause(int64_t now) {
-    int64_t doze_ns = Py_MIN((now - state.idle_since) / DOZE_DIVISOR, MAX_DOZE_NS);
-    /* The flag is set first, so that a call that begins meanwhile either clears it or is seen here. */
-    is_dozing = doze_ns > state.pause_ns;
-    if (calls_begun != calls_ended) is_dozing = false;
-    return jittered((state.has_dozed = is_dozing) ? doze_ns : state.pause_ns);
-}
-
 /* Returns when the next cycle would be due if there had been no doze. A cycle at a fixed delay after the wake-up would
  * always hit or miss the same part of a request. */
 static int64_t resume_cycles(int64_t now) {
@@ -146,7 +138,7 @@ static int64_t resume_cycles(int64_t now) {
 /* Returns the time until the next poll. */
 static int64_t poll_threads(int64_t now) {
     log_lock();
-    int64_t pause_ns = poll_missed_threads(now, state.utilization < MAX_CROWDED_UTILIZATION);
+    int64_t pause_ns = poll_missed_threads(now, !is_long_idle(now) && state.utilization < MAX_CROWDED_UTILIZATION);
     log_unlock();
     return jittered(pause_ns);
 }
@@ -155,21 +147,27 @@ static void *sample_until_stopped(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "phlare-sampler");
     register_this_thread(true);
-    int64_t now = read_clock(CLOCK_MONOTONIC), cycle_due = now + jittered(state.pause_ns), threads_due = now;
+    int64_t now = read_clock(CLOCK_MONOTONIC), pause_ns = state.pause_ns;
+    int64_t cycle_due = now + jittered(pause_ns), threads_due = now;
     state.window = open_window(now);
     start_polling(now);
     for (int64_t due = now; sleep_unless_stopped(&sampling_thread, due - now);) {
         now = read_clock(CLOCK_MONOTONIC);
-        if (state.has_dozed && !is_dozing) cycle_due = resume_cycles(now);
+        if (state.has_dozed && !sampling_thread.is_dozing) {
+            cycle_due = resume_cycles(now);
+            pause_ns = state.pause_ns;
+        }
         if (now >= cycle_due) {
             run_cycle(now);
-            cycle_due = now + next_pause(now);
+            pause_ns = begin_pause(&sampling_thread, state.pause_ns, now - state.idle_since);
+            state.has_dozed = pause_ns > state.pause_ns;
+            cycle_due = now + jittered(pause_ns);
             threads_due = now;
         }
         if (now >= threads_due) threads_due = now + poll_threads(now);
-        int64_t loops_due = poll_loops(now);
+        int64_t loops_due = poll_loops(now, is_long_idle(now));
         /* A wake-up costs more than its work, so a cycle joins a poll of the loops that is due at about its time. */
-        if (llabs(loops_due - cycle_due) <= state.pause_ns / 4) cycle_due = loops_due;
+        if (llabs(loops_due - cycle_due) <= Py_MIN(pause_ns, MAX_PAUSE_NS) / 4) cycle_due = loops_due;
         due = Py_MIN(Py_MIN(cycle_due, threads_due), loops_due);
     }
     return NULL;
@@ -179,7 +177,6 @@ bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {
     memset(&state, 0, sizeof state);
     state.period_ns = state.pause_ns = Py_MIN(wall_period_ns, INTERVAL_NS);
     state.cycle_at = state.interval_start = state.idle_since = read_clock(CLOCK_MONOTONIC);
-    is_dozing = false;
     state.on_abandoned = on_abandoned;
     return start_hidden_thread(&sampling_thread, sample_until_stopped);
 }

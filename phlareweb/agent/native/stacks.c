@@ -241,6 +241,14 @@ struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context) {
     return event;
 }
 
+/* Of addresses, because the ids of functions change at each reset. */
+uint64_t hash_of_sample(const struct event *event) {
+    uint64_t hash = event->labels;
+    for (const struct frame *frame = frames; frame < frames + Py_MIN(depth, MAX_FRAMES); frame++)
+        hash = hash_bits(hash ^ hash >> 32 ^ frame->instruction, 64);
+    return hash;
+}
+
 void link_stacks(uint32_t site) {
     uintptr_t context = word_at(PyThreadState_Get(), layout.thread_context);
     if (!context) return;

@@ -50,6 +50,7 @@ void add_frame(const char *frame);      /* the caller of the frame that was adde
 bool add_frames_from(uintptr_t frame); /* with all its callers */
 void add_link(struct stack_link link); /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
+uint64_t hash_of_sample(const struct event *event); /* of its labels and stack, which must be the one read last */
 
 struct call_head peek_call(uintptr_t context); /* zeros if no call is running */
 struct call_identity log_call_labels(struct call_identity call); /* returns the value for `event.call` */

@@ -3,12 +3,16 @@
  * asyncio and uvloop run every callback inside `Context.run`, and CPython counts a thread's context switches. While
  * that counter stands still and a context is entered, the loop is in one and the same callback. So the loop itself does
  * no work for this, and a loop that is saturated with short callbacks is not mistaken for a blocked one.
+ *
+ * The loops of a process that has long been idle are polled less often. A call or CPU work ends that at once, but a
+ * callback that sleeps is seen late. Such a callback usually recurs, so the first one restores the rate for good.
  */
 #include "stalls.h"
 
 #include "stacks.h"
 
 #define MAX_LOOPS 256
+#define PERIODS_PER_IDLE_POLL 4 /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
 
 /* Offsets in PyContext, the same in all supported versions. */
 enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
@@ -40,6 +44,8 @@ atomic_bool is_polling_loops;
 
 static _Atomic int64_t period_ns;
 static int64_t polled_at;
+static bool has_running_callback; /* at the last poll */
+static bool has_slept_in_callback; /* without ending the idle time */
 
 static struct context_state read_context(PyThreadState *state) {
     struct context_state found;
@@ -54,12 +60,15 @@ static bool is_in_callback(const struct loop *loop, uintptr_t context) {
     return is_entered;
 }
 
+static bool is_asleep(enum thread_activity activity) {
+    return activity == ACTIVITY_SLEEPS || activity == ACTIVITY_WAITS_FOR_TIMER || activity == ACTIVITY_WAITS_ON_FUTEX;
+}
+
 /* Adds the time since the last poll. Time in which the machine did not run the program is not the callback's fault. */
 static void add_blocked_time(struct callback *callback, const struct callback *now, enum thread_activity activity) {
     int64_t elapsed_ns = now->seen_at - callback->seen_at, cpu_ns = now->cpu_ns - callback->cpu_ns, waited_ns = 0;
     if (elapsed_ns > 2 * period_ns) elapsed_ns = Py_MAX(period_ns, cpu_ns); /* the process may have been stopped */
-    if (activity == ACTIVITY_SLEEPS || activity == ACTIVITY_WAITS_FOR_TIMER || activity == ACTIVITY_WAITS_ON_FUTEX)
-        waited_ns = elapsed_ns;
+    if (is_asleep(activity)) waited_ns = elapsed_ns;
     /* The holder of the GIL may be waiting for a core, so only the CPU time of the other threads counts. */
     if (activity == ACTIVITY_WAITS_FOR_GIL) waited_ns = now->process_cpu_ns - callback->process_cpu_ns - cpu_ns;
     callback->elapsed_ns += elapsed_ns;
@@ -84,7 +93,7 @@ static void log_stall(struct loop *loop, enum thread_activity activity) {
     log_unlock();
 }
 
-static void poll_loop(struct loop *loop, pid_t tid) {
+static void poll_loop(struct loop *loop, pid_t tid, bool is_long_idle) {
     /* The clock is read first here and last below, so that the measured interval lies within the callback. */
     int64_t before = read_clock(CLOCK_MONOTONIC);
     struct context_state found = read_context(loop->state);
@@ -92,6 +101,7 @@ static void poll_loop(struct loop *loop, pid_t tid) {
         loop->callback.tid = 0;
         return;
     }
+    has_running_callback = true;
     struct callback now = {.tid = tid, .version = found.version, .seen_at = before};
     now.cpu_ns = read_clock(cpu_clock_of(tid));
     now.process_cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
@@ -102,6 +112,7 @@ static void poll_loop(struct loop *loop, pid_t tid) {
     }
     enum thread_activity activity = activity_or_state_of(tid);
     add_blocked_time(&loop->callback, &now, activity);
+    if (is_long_idle && is_asleep(activity)) has_slept_in_callback = true;
     if (loop->callback.blocked_ns > loop->callback.logged_ns) log_stall(loop, activity);
 }
 
@@ -111,17 +122,19 @@ bool has_loops(void) {
     return false;
 }
 
-int64_t poll_loops(int64_t now) {
+int64_t poll_loops(int64_t now, bool is_long_idle) {
     if (now - polled_at >= period_ns) {
         polled_at = now;
+        has_running_callback = false;
         for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
             pid_t tid = loop->tid;
-            if (tid && !loop->has_stopped) poll_loop(loop, tid);
+            if (tid && !loop->has_stopped) poll_loop(loop, tid, is_long_idle);
         }
         is_polling_loops = false; /* first, so that a loop that starts meanwhile is not missed */
     }
     if (has_loops()) is_polling_loops = true;
-    return is_polling_loops ? polled_at + period_ns : now + NEVER;
+    bool is_quiet = is_long_idle && !has_running_callback && !has_slept_in_callback;
+    return is_polling_loops ? polled_at + period_ns * (is_quiet ? PERIODS_PER_IDLE_POLL : 1) : now + NEVER;
 }
 
 static struct loop *find_loop(pid_t tid) {
@@ -175,4 +188,7 @@ bool is_running_loop(PyObject *object) {
     return false;
 }
 
-void stalls_reset(void) { loop_slots = 0; }
+void stalls_reset(void) {
+    loop_slots = 0;
+    has_slept_in_callback = false;
+}

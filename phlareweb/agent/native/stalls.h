@@ -4,7 +4,7 @@
 
 extern atomic_bool is_polling_loops;
 
-int64_t poll_loops(int64_t now); /* if that is due; returns when it is due next */
+int64_t poll_loops(int64_t now, bool is_long_idle); /* if that is due; returns when it is due next */
 bool has_loops(void);
 void stalls_reset(void);
 /* The following need the GIL. The caller keeps both objects alive until it replaces or unwatches the loop. `is_running`

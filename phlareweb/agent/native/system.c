@@ -77,7 +77,7 @@ bool read_thread_file(pid_t tid, const char *name, char *text, size_t size) {
 bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *)) {
     sigset_t all, previous;
     sigfillset(&all);
-    thread->is_stopping = false;
+    thread->is_stopping = thread->is_dozing = false;
     pthread_sigmask(SIG_SETMASK, &all, &previous);
     int error = pthread_create(&thread->handle, NULL, function, NULL);
     pthread_sigmask(SIG_SETMASK, &previous, NULL);
@@ -94,6 +94,10 @@ bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns) {
 void wake_hidden_thread(struct hidden_thread *thread) {
     thread->is_woken = true;
     syscall(SYS_futex, &thread->is_woken, FUTEX_WAKE_PRIVATE, 1, NULL, NULL, 0);
+}
+
+void end_doze(struct hidden_thread *thread) {
+    if (thread->is_dozing && atomic_exchange(&thread->is_dozing, false)) wake_hidden_thread(thread);
 }
 
 void join_hidden_thread(struct hidden_thread *thread) {

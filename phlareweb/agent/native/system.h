@@ -58,9 +58,11 @@ struct hidden_thread {
     pthread_t handle;
     bool exists;
     atomic_int is_stopping, is_woken;
+    atomic_bool is_dozing; /* it skips cycles, because the process is idle */
 };
 
 bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *));
 bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns); /* returns false if it must end */
 void wake_hidden_thread(struct hidden_thread *thread);
+void end_doze(struct hidden_thread *thread);
 void join_hidden_thread(struct hidden_thread *thread);

@@ -17,8 +17,6 @@
 #define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
 
-struct hidden_thread task_thread;
-
 static int64_t period_ns;
 static PyTypeObject *task_type, *future_type;
 static PyObject *waiter_descriptor; /* Task._fut_waiter, which a subclass could override with Python code */
@@ -33,7 +31,9 @@ static atomic_bool has_state, has_greenlets;
 
 static struct {
     int64_t at, elapsed_ns;
+    int64_t dozed_ns; /* the part of `elapsed_ns` whose cycles were skipped, and in which no call ran */
     uint64_t tasks, stride;
+    uint64_t stacks_hash; /* of all samples, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
 } cycle;
@@ -140,7 +140,8 @@ static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
     if (!log_string(EVENT_NAME, (uintptr_t)name)) return;
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
     if (!event) return;
-    event->value = cycle.elapsed_ns * (int64_t)cycle.stride;
+    cycle.stacks_hash += hash_of_sample(event);
+    event->value = (cycle.elapsed_ns - (event->call.id ? cycle.dozed_ns : 0)) * (int64_t)cycle.stride;
     event->count = (int64_t)cycle.stride;
     event->reference = (uint64_t)cycle.at;
     event->detail = waits_for_tasks;
@@ -243,7 +244,7 @@ static void run_cycle(PyThreadState *state) {
     int64_t now = read_clock(CLOCK_MONOTONIC);
     cycle.elapsed_ns = now - cycle.at;
     cycle.at = now;
-    cycle.tasks = cycle.busy_count = 0;
+    cycle.tasks = cycle.stacks_hash = cycle.busy_count = 0;
     if (!has_greenlets && !has_loops()) return;
     find_busy_calls(); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
@@ -257,6 +258,20 @@ static void run_cycle(PyThreadState *state) {
     PyEval_SaveThread();
 }
 
+/* Returns false if the thread must end. After a call has ended a doze, the next cycle is when it would have been
+ * without the doze. A cycle at a fixed delay would always hit or miss the same part of a request. */
+static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_since) {
+    int64_t now = read_clock(CLOCK_MONOTONIC), due = now + jittered(pause_ns);
+    int64_t doze_ns = begin_pause(&task_thread, pause_ns, now - idle_since);
+    cycle.dozed_ns = 0;
+    if (doze_ns > pause_ns) {
+        if (!sleep_unless_stopped(&task_thread, jittered(doze_ns))) return false;
+        for (now = read_clock(CLOCK_MONOTONIC); due < now; due += jittered(pause_ns)) cycle.dozed_ns = due - cycle.at;
+        if (atomic_exchange(&task_thread.is_dozing, false)) return true;
+    }
+    return sleep_unless_stopped(&task_thread, due - now);
+}
+
 static void *sample_until_stopped(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "phlare-tasks");
@@ -264,10 +279,14 @@ static void *sample_until_stopped(void *unused) {
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
     if (!state) return NULL;
-    cycle.at = read_clock(CLOCK_MONOTONIC);
-    for (int64_t pause_ns = period_ns; sleep_unless_stopped(&task_thread, jittered(pause_ns));) {
+    int64_t idle_since = cycle.at = read_clock(CLOCK_MONOTONIC);
+    uint64_t previous_calls = calls_ended;
+    for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_since);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+        uint64_t previous_hash = cycle.stacks_hash;
         run_cycle(state);
+        if (cycle.stacks_hash != previous_hash || calls_begun != previous_calls) idle_since = cycle.at;
+        previous_calls = calls_ended;
         int64_t affordable_ns = (int64_t)((double)(read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns) / MAX_CPU_SHARE);
         pause_ns = Py_MIN(Py_MAX(period_ns, (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);
     }

@@ -6,8 +6,11 @@
 
 #include <dirent.h>
 
-struct hidden_thread sampling_thread;
-atomic_bool is_dozing;
+/* A doze is this fraction of the idle time so far, which bounds the error if a thread or task changes its wait. */
+#define DOZE_DIVISOR 10
+#define MAX_DOZE_NS (2 * SECOND)
+
+struct hidden_thread sampling_thread, task_thread;
 _Atomic uint64_t calls_begun, calls_ended;
 struct thread *threads;
 int thread_slots;
@@ -21,8 +24,12 @@ static int64_t reported_unexplained_ns;
 
 struct thread *this_thread(void) { return registration.table == table ? registration.thread : NULL; }
 
-void end_doze(void) {
-    if (is_dozing && atomic_exchange(&is_dozing, false)) wake_hidden_thread(&sampling_thread);
+int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns) {
+    int64_t doze_ns = Py_MIN(idle_ns / DOZE_DIVISOR, MAX_DOZE_NS);
+    /* The flag is set first, so that a call that begins meanwhile either clears it or is seen here. */
+    thread->is_dozing = doze_ns > pause_ns;
+    if (calls_begun != calls_ended) thread->is_dozing = false;
+    return thread->is_dozing ? doze_ns : pause_ns;
 }
 
 static void start_cpu_timer(struct thread *thread) {

@@ -43,9 +43,7 @@ struct thread {
     } wall;
 };
 
-extern struct hidden_thread sampling_thread;
-/* The sampling thread skips cycles, because the process is idle. */
-extern atomic_bool is_dozing;
+extern struct hidden_thread sampling_thread, task_thread;
 extern _Atomic uint64_t calls_begun, calls_ended;
 
 extern struct thread *threads;
@@ -60,7 +58,8 @@ void threads_reset_after_fork(void);
 struct thread *this_thread(void); /* NULL unless it has registered itself */
 struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
 void register_unknown_threads(void);
-void end_doze(void); /* async-signal-safe */
+/* Returns the mean time until a thread's next cycle: `pause_ns`, or more if it may doze after being idle so long. */
+int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns);
 
 /* The following need the lock. */
 void threads_start(void);

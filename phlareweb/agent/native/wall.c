@@ -6,13 +6,6 @@
 
 #define ATTEMPTS 3
 
-static uint64_t hash_of(const struct event *event) {
-    uint64_t hash = event->labels;
-    for (uint32_t offset = 0; offset < event->payload_size; offset += sizeof hash)
-        hash = hash_bits(hash ^ hash >> 32 ^ word_at(event->payload, offset), 64);
-    return hash;
-}
-
 /* Returns whether the thread has a new stack. */
 static bool sample_thread(struct thread *thread, int64_t previous_cycle, int64_t now) {
     struct wall_sample *last = &thread->wall;
@@ -43,8 +36,8 @@ static bool sample_thread(struct thread *thread, int64_t previous_cycle, int64_t
     if (event->call.id) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
     event->reference = (uint64_t)now;
     uint64_t previous_hash = last->stack_hash;
-    *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .stack_hash = hash_of(event), .is_logged = true,
-                                 .has_call = event->call.id};
+    *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .stack_hash = hash_of_sample(event),
+                                 .is_logged = true, .has_call = event->call.id};
     return last->stack_hash != previous_hash;
 }
 

@@ -11,15 +11,16 @@ from tests.integration.agent.receiver import ProfileReceiver
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-PROGRAM = """
-import glob, json, time
+WAKE_UPS = """
+import asyncio, glob, json, time
 from phlareweb import agent
 
-[sampler] = [path[:-4] for path in glob.glob("/proc/self/task/*/comm") if "phlare-sampler" in open(path).read()]
+def wake_ups(name):
+    [thread] = [path[:-4] for path in glob.glob("/proc/self/task/*/comm") if name in open(path).read()]
+    return int(open(thread + "status").read().split("voluntary_ctxt_switches:")[1].split()[0])
+"""
 
-def wake_ups():
-    return int(open(sampler + "status").read().split("voluntary_ctxt_switches:")[1].split()[0])
-
+THREAD = """
 def wait():
     began = time.monotonic()
     time.sleep(6)
@@ -28,21 +29,62 @@ def wait():
 def serve():
     time.sleep(1)
 
-before = wake_ups()
+before = wake_ups("phlare-sampler")
 idle = wait()
-idle_wake_ups = wake_ups() - before
+idle_wake_ups = wake_ups("phlare-sampler") - before
 with agent.call("serve"):
     serve()
 print(json.dumps([idle_wake_ups, idle + wait()]))
 """
 
+LOOP = """
+THREADS = "phlare-sampler", "phlare-tasks"
+
+async def wait(seconds):
+    began = time.monotonic()
+    await asyncio.sleep(seconds)
+    return time.monotonic() - began
+
+def block():
+    began = time.monotonic()
+    time.sleep(0.6)
+    return time.monotonic() - began
+
+async def serve():
+    await asyncio.sleep(1.5)
+
+async def main():
+    counts = []
+    for seconds in (14, 18):
+        asyncio.get_running_loop().call_later(seconds, lambda: counts.append(list(map(wake_ups, THREADS))))
+    idle = await wait(18.5)
+    blocked = block()
+    with agent.call("serve"):
+        await serve()
+    print(json.dumps([*(after - before for before, after in zip(*counts)), idle, blocked]))
+
+asyncio.run(main())
+"""
+
 
 def test_the_sampler_dozes_while_nothing_runs(receiver: ProfileReceiver) -> None:
     # Its first quarter of a second, in which it polls, is not counted.
-    command = [sys.executable, "-c", "import time; time.sleep(0.5)" + PROGRAM]
+    command = [sys.executable, "-c", "import time; time.sleep(0.5)" + WAKE_UPS + THREAD]
 
     wake_ups, idle_seconds = json.loads(receiver.profile(command).stdout)
 
     assert wake_ups < 80, "at the full rate, it wakes up 120 times"
     assert receiver.total("wall", "wait") / 1e9 == pytest.approx(idle_seconds, abs=1)
+    assert receiver.total("wall", "serve", task="serve") > 0.7 * receiver.total("wall", task="serve")
+
+
+def test_an_idle_event_loop_is_polled_rarely_but_its_stall_is_seen(receiver: ProfileReceiver) -> None:
+    done = receiver.profile([sys.executable, "-c", WAKE_UPS + LOOP])
+    sampler_wake_ups, task_wake_ups, idle_seconds, blocked_seconds = json.loads(done.stdout)
+
+    assert sampler_wake_ups < 100, "at the full rate, it wakes up at least 160 times"
+    assert task_wake_ups < 12, "at the full rate, it wakes up 28 times"
+    assert receiver.total("wall", "wait") / 1e9 == pytest.approx(idle_seconds, abs=3.5)
+    assert receiver.total("stalls", "block") == 1
+    assert receiver.total("stall", "block") / 1e9 == pytest.approx(blocked_seconds, abs=0.25)
     assert receiver.total("wall", "serve", task="serve") > 0.7 * receiver.total("wall", task="serve")
