@@ -200,6 +200,15 @@ class _Accept(BaseHTTPRequestHandler):
 
 
 @contextmanager
+def discarding_server() -> Iterator[str]:
+    """Run a server that accepts all uploads, and yield its URL."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), _Accept) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+@contextmanager
 def served(name: str, folder: Path, profiles_to: str, profiler: str) -> Iterator[Server]:
     """Run an application with a profiler, or without one if ``profiler`` is empty."""
     start_profiler = OTHER_PROFILERS.get(profiler, "").format(url=profiles_to)
@@ -326,17 +335,15 @@ def measure_memory(profiles_to: str) -> None:
 
 def main() -> None:
     """Measure each application, ``process`` and ``memory``."""
-    receiver = ThreadingHTTPServer(("127.0.0.1", 0), _Accept)
-    threading.Thread(target=receiver.serve_forever, daemon=True).start()
-    url = f"http://127.0.0.1:{receiver.server_port}"
     everything = ("process", "memory", *APPLICATIONS) if PHLARE in PROFILERS else tuple(APPLICATIONS)
-    for name in [word for word in sys.argv[1:] if word not in PROFILERS] or everything:
-        if name == "process":
-            measure_process(url)
-        elif name == "memory":
-            measure_memory(url)
-        else:
-            measure(name, url)
+    with discarding_server() as url:
+        for name in [word for word in sys.argv[1:] if word not in PROFILERS] or everything:
+            if name == "process":
+                measure_process(url)
+            elif name == "memory":
+                measure_memory(url)
+            else:
+                measure(name, url)
 
 
 if __name__ == "__main__":
