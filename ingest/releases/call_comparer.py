@@ -16,7 +16,7 @@ from ingest.calls.series import CallSource, CountedCalls
 from ingest.calls.summary import CallSummary
 from ingest.calls.totals import CallTotals
 from ingest.incidents.reader import IncidentReader
-from ingest.incidents.runs import ScriptRun, read_runs
+from ingest.incidents.runs import read_runs
 from ingest.profiles.call_types import (
     FAILURES,
     WALL_TIME,
@@ -138,8 +138,8 @@ class CallComparer:
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():
             return proposal
-        reader = IncidentReader(self._querier, self._log.value)
-        return with_runs(proposal, self._handlers, *(_by_script(read_runs(reader, sel)) for sel in self._selections))
+        runs = (runs_by_script(self._querier, self._log, sel) for sel in self._selections)
+        return with_runs(proposal, self._handlers, *runs)
 
     def _with_killed_calls(self, proposal: Proposal) -> Proposal:
         if not (killed := self._killed(self._selections[1])):
@@ -243,9 +243,10 @@ class CallComparer:
         return compared_stacks(profiles, (side.calls[is_chosen].sum() for side in self._sides))
 
 
-def _by_script(runs: Iterable[ScriptRun]) -> Runs:
+def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
+    """Read the runs that ended in a selection."""
     summaries = defaultdict(list)
-    for run in runs:
+    for run in read_runs(IncidentReader(querier, log.value), sel):
         summaries[Handler(LABEL_TASK, run.script)].append(run.summary)
     return summaries
 

@@ -21,8 +21,9 @@ from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.releases.analysis.call_changes import CallComparison
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.counted import with_calls
+from ingest.releases.analysis.script_runs import run_ratio
 from ingest.releases.analysis.upgrades import Upgrade
-from ingest.releases.call_comparer import CallComparer
+from ingest.releases.call_comparer import CallComparer, runs_by_script
 from ingest.releases.function_comparer import FunctionComparer
 from ingest.releases.packages import read_upgrades, with_upgrades
 from ingest.time_units import MS_PER_SECOND
@@ -64,6 +65,8 @@ class PerCallComparer:
                 retried = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
                 # Narrowing changes a gauge's averages, so it must gain a verdict.
                 by_function = by_function if retried.value.verdict is ComparisonVerdict.UNSURE else retried
+        if is_cpu_time and (ratio := self._run_ratio(by_function.value, sides, log)) is not None:
+            by_function = self._functions.compare(sides[0], sides[1], smallest_change, run_ratio=ratio)
         comparison, upgrades = log.value(by_function), read_upgrades(self._querier, log, left, right)
         if is_cpu_time:
             comparison = self._with_calls(comparison, sides, log, smallest_change, upgrades)
@@ -92,6 +95,16 @@ class PerCallComparer:
             return with_calls(comparison, calls.compare(smallest_change, lambda: upgrades), calls, smallest_change)
         except QueryRejectedError as error:
             return replace(comparison, why_not_per_call=str(error))
+
+    def _run_ratio(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> float | None:
+        """Return :func:`run_ratio`. Runs are read only if a function changed."""
+        if not any(finding.is_certain for finding in comparison.findings):
+            return None
+        try:
+            runs = [runs_by_script(self._querier, log, sel) for sel in sides]
+        except QueryRejectedError:  # the comparison of functions is valid without runs
+            return None
+        return run_ratio(runs, (comparison.left.total, comparison.right.total))
 
     def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
         """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""

@@ -25,19 +25,25 @@ class FunctionComparer:
         self._querier = querier
 
     def compare(
-        self, left: Selection, right: Selection, smallest_change: float, by_shares: bool = False
+        self,
+        left: Selection,
+        right: Selection,
+        smallest_change: float,
+        by_shares: bool = False,
+        run_ratio: float | None = None,
     ) -> QueryResult[Comparison]:
         """Return the functions that changed between two selections, and identify the functions that caused the changes.
 
         Both selections must have the same tenants. Differences are tested for statistical significance. A change in a
         function's share is ignored if it is below ``smallest_change``. Whole profiles are compared, regardless of
         sample filters. Memory in use is also compared per process, in bytes. With ``by_shares``, only shares count.
+        ``run_ratio`` is the factor by which the cost per run changed, if both sides are runs of one script.
 
         Raises QueryRejectedError and UnavailableError.
         """
         querier = self._querier
         before, after = querier.both(lambda: querier.comparison_side(left), lambda: querier.comparison_side(right))
-        comparison = compare(before.value, after.value, smallest_change, by_shares)
+        comparison = compare(before.value, after.value, smallest_change, by_shares, run_ratio)
         result = QueryResult(comparison, together([before.sources, after.sources]), before.profiles + after.profiles)
         return result if by_shares else _with_memory_change(querier, left, right, result)
 

@@ -124,17 +124,20 @@ class Comparison:
     function_upgrade: Upgrade | None = None  #: contains the function of ``memory``, or else the first further cause
 
 
-def compare(left: Side, right: Side, smallest_change: float, by_shares: bool = False) -> Comparison:
+def compare(
+    left: Side, right: Side, smallest_change: float, by_shares: bool = False, run_ratio: float | None = None
+) -> Comparison:
     """Compare two sides, ignoring changes in share below ``smallest_change``.
 
-    With ``by_shares``, no change is put down to the load.
+    With ``by_shares``, no change is put down to the load. For ``run_ratio``, see :func:`equal_load`.
     """
     sizes = left.size, right.size
     for size, name in zip(sizes, ("first", "second"), strict=True):
         if not size.total:
             return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
     tree = shared_tree(left.merged, right.merged)
-    load = plain_shares(tree) if right.is_gauge or by_shares else equal_load(tree, _process_ratio(left, right))
+    is_plain = right.is_gauge or by_shares
+    load = plain_shares(tree) if is_plain else equal_load(tree, _process_ratio(left, right), run_ratio)
     columns = {name: at for at, name in enumerate(dict.fromkeys(
         name for side in (left, right) for one in side.sums for name in one.names
     ))}  # fmt: skip

@@ -8,6 +8,9 @@ change in the code.
 Stacks do not say which functions are handlers. The *trunk* is the code that dispatches work: the known dispatchers of
 frameworks, their callers, and every function with more than half of the total. The trunk's callees are treated as
 possible handlers.
+
+Shares alone cannot tell whether one part grew or the others shrank. The runs of a script can: work that costs as much
+per run as before has not changed, even if it is the minority.
 """
 
 from __future__ import annotations
@@ -40,6 +43,9 @@ _DISPATCHER: Final = re.compile(
 _WRAPPER: Final = re.compile(r"(?i)wrap|decorat|\.inner$")
 #: The vote for an unchanged load. It breaks ties, and loses against two parts that agree.
 _DEFAULT_VOTE: Final = 1.1 * MAX_LOAD_VOTE
+#: An extra vote for the large function whose share fell most, so that a tie is read as growth of the others. Without
+#: it, a function with a few samples would decide.
+_GROWTH_VOTE: Final = 0.5 * MAX_UNCHANGED_WEIGHT
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,16 +68,16 @@ def plain_shares(tree: SharedTree) -> EqualLoad:
     return EqualLoad(tree.totals * [[scale], [1.0]], scale, np.arange(len(tree.parents)) == 0)
 
 
-def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
+def equal_load(tree: SharedTree, process_ratio: float | None, run_ratio: float | None) -> EqualLoad:
     """Estimate how the load of each handler has changed, and remove that effect from the shares.
 
     ``process_ratio`` compares the usage per process and per second: it is the right side's usage divided by the left
-    side's. It is None if unknown.
+    side's. ``run_ratio`` compares the usage per run of a script in the same way. Each is None if unknown.
     """
-    scale = _unchanged_scale(tree)
+    scale = _unchanged_scale(tree, run_ratio)
     is_dispatcher = _dispatchers(tree)
     is_trunk = (_summed(tree, is_dispatcher.astype(np.float64)) > 0) | (tree.totals.min(axis=0) > 0.5)
-    factors = _LoadFactors(tree, is_trunk, is_dispatcher, process_ratio).of_nodes(scale)
+    factors = _LoadFactors(tree, is_trunk, is_dispatcher, process_ratio, run_ratio).of_nodes(scale)
     own = np.array([tree.own(totals) for totals in tree.totals])
     # A handler that ran on one side only has nothing to be compared with.
     is_one_sided = is_dispatcher[tree.parents] & ~is_trunk & (tree.totals.min(axis=0) == 0)
@@ -82,13 +88,26 @@ def equal_load(tree: SharedTree, process_ratio: float | None) -> EqualLoad:
     )
 
 
-def _common_factor(ratios: F64, sizes: F64, default: float) -> float:
+def _common_factor(ratios: F64, sizes: F64, default: float, run_ratio: float | None) -> float:
     """Return the typical factor by which the parts of a handler have changed, as a weighted median.
 
     ``ratios`` has each part's new value divided by its old value. ``sizes`` has each part's fraction of the handler.
     ``default`` is included in the median with a small weight, to break ties.
     """
-    return _weighted_median(np.append(ratios, default), np.append(np.minimum(sizes, MAX_LOAD_VOTE), _DEFAULT_VOTE))
+    votes = _votes(ratios, sizes, MAX_LOAD_VOTE, run_ratio)
+    return _weighted_median(np.append(ratios, default), np.append(votes, _DEFAULT_VOTE))
+
+
+def _votes(ratios: F64, sizes: F64, max_vote: float, run_ratio: float | None) -> F64:
+    """Return the weight of each part in an estimate of what is unchanged.
+
+    If the parts whose cost per run is constant amount to ``max_vote``, the other parts get no weight.
+    """
+    votes = np.minimum(sizes, max_vote)
+    if run_ratio is None:
+        return votes
+    is_constant = np.abs(np.log(ratios * run_ratio)) < FIXED_WORK_FRACTION * abs(math.log(run_ratio))
+    return votes * is_constant if votes[is_constant].sum() >= max_vote else votes
 
 
 class _LoadFactors:
@@ -100,11 +119,13 @@ class _LoadFactors:
         is_trunk: NDArray[np.bool_],
         is_dispatcher: NDArray[np.bool_],
         process_ratio: float | None,
+        run_ratio: float | None,
     ) -> None:
         self._tree = tree
         self._is_trunk = is_trunk
         self._is_dispatcher = is_dispatcher
         self._process_ratio = process_ratio
+        self._run_ratio = run_ratio
         self._own = np.array([tree.own(totals) for totals in tree.totals])
         self._children: list[list[int]] = [[] for _ in tree.parents]
         #: Each node's first descendant that does more than pass on to one callee.
@@ -131,7 +152,7 @@ class _LoadFactors:
             sizes = before / (before.sum() or 1.0)
             is_fixed = self._is_fixed(ratio, default)
             if np.minimum(sizes, MAX_LOAD_VOTE).sum() > _DEFAULT_VOTE:
-                factors[node] = _common_factor(after / before, sizes, default)
+                factors[node] = _common_factor(after / before, sizes, default, self._run_ratio)
             elif is_fixed or self._is_dispatcher[parents[node]]:
                 factors[node] = ratio
             else:
@@ -181,7 +202,7 @@ def _dispatchers(tree: SharedTree) -> NDArray[np.bool_]:
     return found
 
 
-def _unchanged_scale(tree: SharedTree) -> float:
+def _unchanged_scale(tree: SharedTree, run_ratio: float | None = None) -> float:
     """Return the share of unchanged code on the right side, divided by its share on the left side.
 
     This factor is estimated as the weighted median of the after/before ratios of all functions.
@@ -189,11 +210,12 @@ def _unchanged_scale(tree: SharedTree) -> float:
     nodes = np.arange(len(tree.parents))
     before, after = (tree.by_function(nodes, tree.own(totals)) for totals in tree.totals)
     both = (before > 0) & (after > 0)
-    return (
-        _weighted_median(after[both] / before[both], np.minimum(before[both], MAX_UNCHANGED_WEIGHT))
-        if both.any()
-        else 1.0
-    )
+    if not both.any():
+        return 1.0
+    ratios = after[both] / before[both]
+    votes = _votes(ratios, before[both], MAX_UNCHANGED_WEIGHT, run_ratio)
+    lowest = ratios[votes >= votes.max() / 2].min()
+    return _weighted_median(np.append(ratios, lowest), np.append(votes, _GROWTH_VOTE))
 
 
 def _weighted_median(values: F64, weights: F64) -> float:

@@ -22,6 +22,7 @@ from ingest.releases.analysis.thresholds import (
     MIN_QUERY_CHANGE,
     MIN_RUN_CHANGE_NS,
     MIN_RUN_CPU_CHANGE_NS,
+    MIN_RUN_FRACTION,
     MIN_RUNS,
     RUN_RANK_DEVIATIONS,
 )
@@ -67,6 +68,23 @@ def with_runs(proposal: Proposal, handlers: Collection[Handler], left: Runs, rig
         comparison = replace(comparison, changes=None, problem=_NOT_COMPARED, limits=())
     suspects = tuple(suspect for suspect in proposal.suspects if suspect.handler not in names)
     return replace(proposal, comparison=comparison, suspects=suspects)
+
+
+def run_ratio(runs: Sequence[Runs], cpu_ns: Sequence[float]) -> float | None:
+    """Return the factor by which the CPU time per run changed, given each side's runs and its sampled CPU time.
+
+    Return None unless both sides consist of whole runs of one script.
+    """
+    if len(runs[0]) != 1 or runs[0].keys() != runs[1].keys():
+        return None
+    means = []
+    for side, sampled_ns in zip(runs, cpu_ns, strict=True):
+        [summaries] = side.values()
+        smaller_ns, larger_ns = sorted((sampled_ns, sum(run.total(Measure.CPU) for run in summaries)))
+        if smaller_ns <= MIN_RUN_FRACTION * larger_ns:
+            return None
+        means.append(sampled_ns / len(summaries))
+    return means[1] / means[0]
 
 
 def _differs(measure: Measure, left: Sequence[CallSummary], right: Sequence[CallSummary]) -> bool:

@@ -245,3 +245,5 @@ RUN_RANK_DEVIATIONS: Final = 1.645
 MIN_FEW_RUNS_CHANGE: Final = 0.6
 MIN_RUN_CHANGE_NS: Final = 100e6
 MIN_RUN_CPU_CHANGE_NS: Final = 20e6
+#: A side consists of whole runs if their CPU time and the side's agree to this fraction of the larger.
+MIN_RUN_FRACTION: Final = 0.8

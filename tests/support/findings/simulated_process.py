@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -93,11 +93,28 @@ class SimulatedProcess:
             self.send(number, at, stack, 1, call.labels)
             self.send(duration, at, stack, duration_ns, call.labels)
 
-    def run(self, start: float, seconds: float, cpu_seconds: float, error: str = "", line: int = 7) -> SimulatedProcess:
-        """Run the script ``job.py``, which computes in line 3 and otherwise waits in ``line``."""
+    def run(
+        self,
+        start: float,
+        seconds: float,
+        cpu_seconds: float,
+        error: str = "",
+        line: int = 7,
+        functions: Mapping[str, float] | None = None,
+    ) -> SimulatedProcess:
+        """Run the script ``job.py``, which computes in line 3 and otherwise waits in ``line``.
+
+        ``functions`` divides the CPU seconds among the callees of line 3, which then run in every upload.
+        """
         end, labels = start + seconds, (("call_kind", "run"), ("task", "job.py"))
         computing, waiting = ((("<module>", "/app/job.py", number),) for number in (3, line))
-        self.send(call_types.CPU_TIME, start, computing, cpu_seconds * 1e9)
+        if functions is None:
+            self.send(call_types.CPU_TIME, start, computing, cpu_seconds * 1e9)
+        uploads = math.ceil(seconds / self.interval)
+        for name, own_seconds in (functions or {}).items():
+            for number in range(uploads):
+                stack = (*computing, (name, "/app/job.py", 1))
+                self.send(call_types.CPU_TIME, start + number * self.interval, stack, own_seconds * 1e9 / uploads)
         self.count(end, Call(start, seconds, labels, waiting, error))
         figures = {incidents.RUNS: 1, incidents.RUN_DURATION: seconds * 1e9, incidents.RUN_CPU: cpu_seconds * 1e9}
         for kind, value in (figures | {incidents.RUN_PEAK: 50 * MIB}).items():

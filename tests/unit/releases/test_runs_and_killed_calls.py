@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -15,7 +15,7 @@ from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
 from ingest.releases.analysis.documents import comparison_document
 from ingest.releases.comparer import PerCallComparer
-from tests.support.findings.simulated_process import Call, SimulatedProcess, at_line, steady, tenant_of
+from tests.support.findings.simulated_process import SERVER, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
 GATE = Limit("+", 2)
@@ -67,6 +67,55 @@ def test_two_runs_give_seconds_per_run_but_no_verdict() -> None:
     assert "Not compared (fewer than 3 runs on a side): job.py." in as_text(result, GATE)
     assert "2 2 1.00 s 3.00 s 1.50 s 3.50 s job.py" in " ".join(as_text(result, GATE).split())
     assert "| `job.py` | 2 | 2 | 1.00 s | 3.00 s | 1.50 s | 3.50 s |" in as_markdown(result, GATE)
+
+
+def computing(version: str, cpu_seconds: Mapping[str, float], count: int = 1) -> SimulatedProcess:
+    """Run a script for a minute, ``count`` times. It calls each function of ``cpu_seconds`` throughout."""
+    script = release(version)
+    for number in range(count):
+        script.run(-3000 + 1000 * int(version) + 100 * number, 60, sum(cpu_seconds.values()), functions=cpu_seconds)
+    return script
+
+
+def cause_changes(result: Mapping[str, Any]) -> dict[str, str]:
+    return {finding["function"]: finding["change"] for finding in result["findings"] if finding["is_cause"]}
+
+
+@pytest.mark.parametrize("counts", [(1, 1), (1, 2), (3, 3)])
+@pytest.mark.parametrize(
+    ("base", "changed", "change"),
+    [
+        ({"parse": 5, "render": 5}, {"render": 20}, "grew"),
+        ({"parse": 8, "render": 2, "log": 0.3}, {"render": 8, "log": 0.45}, "grew"),
+        ({"parse": 5, "render": 3, "write": 3}, {"render": 12, "write": 12}, "grew"),
+        ({"parse": 5, "render": 20}, {"render": 5}, "shrank"),
+    ],
+    ids=["even", "small function between", "majority", "faster"],
+)
+def test_work_that_is_constant_per_run_is_no_cause(
+    base: dict[str, float], changed: dict[str, float], change: str, counts: tuple[int, int]
+) -> None:
+    result = compared(computing("1", base, counts[0]), computing("2", base | changed, counts[1]))
+    assert cause_changes(result) == dict.fromkeys(changed.keys() - {"log"}, change)
+    assert "parse" not in result["sentence"]
+    assert bool(GATE.exceeded(result)) is (change == "grew")
+
+
+@pytest.mark.parametrize("scale", [0.5, 1, 1.3, 4])
+def test_a_faster_function_is_found_in_a_run_of_another_length(scale: float) -> None:
+    base = {"parse": 5.0, "render": 5.0, "write": 5.0}
+    head = {function: scale * seconds for function, seconds in (base | {"render": 0.5}).items()}
+    assert cause_changes(compared(computing("1", base), computing("2", head))) == {"render": "shrank"}
+
+
+def test_runs_say_nothing_about_a_side_that_has_other_work_too() -> None:
+    sides = release("1"), release("2")
+    for number, (process, seconds) in enumerate(zip(sides, (1, 4), strict=True)):
+        process.run(-3000 + 1000 * number, 1, 0.01)
+        for at in range(-3000 + 1000 * number, -2940 + 1000 * number, 10):
+            for function, cpu_seconds in {"parse": 1, "render": seconds, "write": seconds}.items():
+                process.send(CPU_TIME, at, (SERVER, (function, "/app/worker.py", 1)), cpu_seconds * 1e9)
+    assert compared(*sides)["verdict"] == "load"
 
 
 def serving(version: str, finished: int, ending: str, hung: int = 2) -> SimulatedProcess:

@@ -120,3 +120,11 @@ def test_by_shares_a_handler_that_grew_as_a_whole_is_slower() -> None:
     before = {f"main;dispatch_request;{name};{name}_{part}": 1000 for name in "abcde" for part in "xyz"}
     sides = steady(before), steady({stack: value * (3 if ";a;" in stack else 1) for stack, value in before.items()})
     assert [compare(*sides, 0.02, by_shares).verdict for by_shares in (False, True)] == ["load", "slower"]
+
+
+@pytest.mark.parametrize("rare", [1, 30, 90, 500])
+@pytest.mark.parametrize("parse", [2_000, 5_000, 8_000])
+def test_a_rarely_sampled_function_does_not_decide_which_of_two_changed(parse: int, rare: int) -> None:
+    before = {"main;parse": parse, "main;render": 10_000 - parse, "main": 30}
+    comparison = compared(scaled({"render": 4}, before) | {"main": rare}, before)
+    assert (comparison.verdict, causes(comparison)) == (ComparisonVerdict.SLOWER, {"render"})
