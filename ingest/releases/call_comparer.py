@@ -19,6 +19,7 @@ from ingest.incidents.reader import IncidentReader
 from ingest.incidents.runs import read_runs
 from ingest.profiles.call_types import (
     FAILURES,
+    THREAD_STATES,
     WALL_TIME,
 )
 from ingest.profiles.calls import (
@@ -34,9 +35,11 @@ from ingest.profiles.calls import (
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.incidents import is_killed
+from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.stacks.thread_states import StateTimes, state_times
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
@@ -103,7 +106,7 @@ class CallComparer:
         proposal = self._with_killed_calls(self._with_runs(proposal))
         stacks = cache(self._stacks)
         read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
-        comparison = confirmed(with_new_work(proposal, read, self._spread), read)
+        comparison = confirmed(with_new_work(proposal, read, self._spread), read, self._states)
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
         follow = partial(with_growth, read=stacks, upgrades=upgrades)
         return with_causes(comparison, read, follow) if finds_causes else comparison
@@ -236,11 +239,18 @@ class CallComparer:
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
-        matchers, is_chosen = self._selecting(handler)
         kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
+        return compared_stacks(*self._profiles(handler, kind))
+
+    def _states(self, handler: Handler) -> Sequence[StateTimes]:
+        return list(map(state_times, *self._profiles(handler, THREAD_STATES)))
+
+    def _profiles(self, handler: Handler, kind: ProfileType | None) -> tuple[list[StackProfile], list[float]]:
+        """Return a handler's profile of one type and its number of calls, at least 1, for both sides."""
+        matchers, is_chosen = self._selecting(handler)
         selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
         profiles = [self._log.value(self._calls.stacks(sel)) for sel in selections]
-        return compared_stacks(profiles, (side.calls[is_chosen].sum() for side in self._sides))
+        return profiles, [max(1.0, side.calls[is_chosen].sum()) for side in self._sides]
 
 
 def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:

@@ -11,18 +11,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-import numpy as np
-
-from ingest.profiles.stacks.call_sites import CallSite, node_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.thread_states import GIL, LOCK, RUNNABLE, SLEEP, state_times
 from ingest.service_stats.stack_costs import CostKind, StackCost, WaitReason
 
-_REASONS: Final = {
-    "[runnable]": WaitReason.CORE,
-    "[GIL]": WaitReason.GIL,
-    "[lock]": WaitReason.LOCK,
-    "[sleep]": WaitReason.SLEEP,
-}
+_REASONS: Final = {RUNNABLE: WaitReason.CORE, GIL: WaitReason.GIL, LOCK: WaitReason.LOCK, SLEEP: WaitReason.SLEEP}
 
 #: For each innermost frame of the wall samples, the fraction of its time in each state.
 StateFractions = Mapping[CallSite, Mapping[WaitReason, float]]
@@ -30,15 +24,11 @@ StateFractions = Mapping[CallSite, Mapping[WaitReason, float]]
 
 def state_fractions(states: StackProfile) -> StateFractions:
     """Read a profile of the type ``THREAD_STATES``."""
-    symbols, leaves = states.symbols, np.flatnonzero(states.node_self)
-    frames = node_sites(symbols, symbols.node_parent[leaves].astype(np.int64))
-    sums: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
-    for frame, state, value in zip(frames, node_sites(symbols, leaves), states.node_self[leaves].tolist(), strict=True):
-        sums[frame][_REASONS.get(state.function, WaitReason.UNKNOWN)] += value
-    return {
-        frame: {reason: value / sum(values.values()) for reason, value in values.items()}
-        for frame, values in sums.items()
-    }
+    fractions: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
+    for frame, times in state_times(states).items():
+        for state, time_ns in times.items():
+            fractions[frame][_REASONS.get(state, WaitReason.UNKNOWN)] += time_ns / sum(times.values())
+    return dict(fractions)
 
 
 def with_wait_reasons(

@@ -146,6 +146,12 @@ BLOCKING_FACTOR: Final = 15.0
 HOT_BLOCKING_FACTOR: Final = 150.0
 #: The CPU time in nanoseconds that a line may have used without being sampled.
 UNSAMPLED_NS: Final = 20e6
+#: Thread states are used if they cover this fraction of the wall time, and their runnable part of the CPU time. Each
+#: is sampled separately.
+MIN_STATE_COVERAGE: Final = 0.7
+#: A wait for a lock, an event loop or a local server grows by up to this factor more than computing does on a busy
+#: host, because queues form.
+MAX_QUEUEING_FACTOR: Final = 2.0
 #: This many blocking functions must account for half of the added duration. A busy host delays many.
 MAX_BLOCKING_FUNCTIONS: Final = 3
 #: Outside application code, calls also wait for thread pools and the GIL. Only a longer wait per call counts there.

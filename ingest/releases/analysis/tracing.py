@@ -8,6 +8,7 @@ from typing import Final
 
 from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.profiles.stacks.thread_states import StateTimes
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
 from ingest.releases.analysis.new_work import WorkSpread, new_work
@@ -23,6 +24,8 @@ from ingest.releases.analysis.waiting import TimedCall, has_longer_tail, longer_
 
 #: Returns a handler's stacks for a measure, on the left and on the right side. Each call costs two queries.
 StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
+#: The same for its thread states per call.
+StateReader = Callable[[Handler], Sequence[StateTimes]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
 _MAX_TRACED: Final = 10
@@ -49,7 +52,7 @@ def with_new_work(proposal: Proposal, read: StackReader, spread: Callable[[Handl
     return proposal
 
 
-def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
+def confirmed(proposal: Proposal, read: StackReader, read_states: StateReader) -> CallComparison:
     """Drop the changes in duration that a busy host can explain, and sort the remaining changes."""
     if proposal.comparison.changes is None:
         return proposal.comparison
@@ -61,7 +64,7 @@ def confirmed(proposal: Proposal, read: StackReader) -> CallComparison:
         if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
             traced += 1
             has_budget = traced <= _MAX_TRACED or one.handler == WHOLE_SERVICE
-            change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}))
+            change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}), read_states)
             if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
             elif change is None and _is_only_much_longer(one, host_factor):
@@ -126,18 +129,21 @@ def _repeats_wait(service: HandlerChange, others: Sequence[HandlerChange], read:
     return reported_ns >= REPORTED_WAIT_FRACTION * wait_ns(service)
 
 
-def _with_duration(one: HandlerChange, sign: int, host_factor: float, read: StackReader) -> HandlerChange | None:
+def _with_duration(
+    one: HandlerChange, sign: int, host_factor: float, read: StackReader, read_states: StateReader
+) -> HandlerChange | None:
     """Add the line that waits. Return None if neither waiting, CPU time nor queries explain the duration."""
     wall = read(one.handler, Measure.DURATION)
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
-    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu))[::sign]
+    states = read_states(one.handler) if all(wall) else ({}, {})
+    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states))[::sign]
     if (waits := longer_waits(short, long, host_factor)) is None:
         parts = measures_of(MeasureKind.CPU, MeasureKind.WAIT)
         work_ns = sum(long.summary.mean(measure) - short.summary.mean(measure) for measure in parts)
         has_more_work = sign in map(one.signs.get, measures_of(MeasureKind.CPU, MeasureKind.COUNT))
         return one if has_more_work and long.wait_ns - short.wait_ns <= 2 * work_ns else None
-    site = grown_line(short.wall, waits) if sign > 0 else None
-    return replace(one, causes={**one.causes, Measure.DURATION: cause_at(site, waits)}) if site else one
+    site = grown_line(*waits) if sign > 0 else None
+    return replace(one, causes={**one.causes, Measure.DURATION: cause_at(site, waits.long)}) if site else one
 
 
 def _causes(one: HandlerChange, read: StackReader, is_script: bool) -> Iterator[tuple[Measure, Cause]]:

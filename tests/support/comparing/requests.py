@@ -21,6 +21,7 @@ _DURATION = ("duration", "nanoseconds")
 _TYPES = {
     "process_cpu": (("cpu", "nanoseconds"),),
     "wall": (("wall", "nanoseconds"),),
+    "thread_states": (("state", "nanoseconds"),),
     "calls": (("calls", "count"), _DURATION),
     "call_durations": (("calls", "count"), _DURATION),
     "call_failures": (("failures", "count"), _DURATION),
@@ -44,6 +45,7 @@ class Work:
     #: Frames in place of ``library``, as ``package:function`` with spaces between. ``function`` may then be empty.
     below: str = ""
     caller: int = 0  #: the line of the function ``view`` that calls ``function``, if it is a helper
+    contention: float = 0  #: its wait grows by this multiple of the slowdown of a busy host
 
     @property
     def stack(self) -> tuple[Frame, ...]:
@@ -69,11 +71,13 @@ def serve(
     views: Sequence[View],
     busy: float = 1,
     replay: bool = False,
+    runnable: str = "",
     **labels: str,
 ) -> dict[str, list[float]]:
     """Add a process to ``traffic``, and return the true durations of each view in nanoseconds.
 
-    On a ``busy`` host, computing takes that many times as long. With ``replay``, the number of calls is fixed.
+    On a ``busy`` host, computing takes that many times as long. With ``replay``, the number of calls is fixed. Thread
+    states are sent if ``runnable`` is set, which names the state of a thread that needs a core.
     """
     rng, durations = traffic.rng, defaultdict(list)
     process = tuple(sorted({"service_name": "shop", **labels}.items()))
@@ -88,11 +92,16 @@ def serve(
                 records, took_ns = [], 0.0
                 for work in (one for one in view.work if rng.random() < one.chance):
                     cpu_ns, wait_ns = (1e6 * one * rng.uniform(0.7, 1.3) for one in (work.cpu_ms, work.wait_ms))
+                    wait_ns *= 1 + work.contention * (busy - 1)
                     wall_ns = cpu_ns + wait_ns + (cpu_ns + 1e6) * (busy - 1) * rng.expovariate(1)
                     took_ns += wall_ns
                     cpu_stack = (*work.stack, GARBAGE_COLLECTION) if work.is_collection else work.stack
                     for name, stack, time_ns in (("process_cpu", cpu_stack, cpu_ns), ("wall", work.stack, wall_ns)):
                         records.append((name, stack, int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS, 0))
+                    if runnable:
+                        blocked = round(records[-1][2] * wait_ns / wall_ns)
+                        for state, time_ns in ((runnable, records[-1][2] - blocked), ("[other]", blocked)):
+                            records.append(("thread_states", (work.stack[-1], (state, "", 0)), time_ns, 0))
                     records.append(("sql", work.stack, work.queries, wall_ns))
                     records.append(("call_failures", (*work.stack, (work.raises, "", 0)), bool(work.raises), wall_ns))
                 bound = math.ceil(2 ** (math.ceil(8 * math.log2(took_ns)) / 8))
@@ -106,7 +115,8 @@ def serve(
         for name, values in sums.items():
             types = _TYPES[name]
             samples = [Sample(stack, tuple(both[: len(types)]), own) for (stack, own), both in values.items()]
-            period_type, time_ns = ("", "") if types[1:] else types[0], (traffic.start_ms + 1000 * start_s) * 10**6
+            period_type = types[0] if name in ("process_cpu", "wall") else ("", "")
+            time_ns = (traffic.start_ms + 1000 * start_s) * 10**6
             profile = Profile(samples, types, period_type, 0, time_ns, _UPLOAD_S * 10**9)
             traffic.profiles.append(((("__name__", name), *process), profile.encode()))
     return durations
