@@ -1,7 +1,8 @@
 /* The sampling thread, which never needs the GIL. It takes the wall-clock samples, polls event loops and the threads
  * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load.
  *
- * In an idle process it dozes: it takes fewer samples, the longer nothing has changed. A call or CPU work wakes it.
+ * Between calls it dozes: it takes fewer samples, the longer no stack outside a call has changed. A call or CPU work
+ * wakes it.
  */
 #include "scheduler.h"
 
@@ -41,7 +42,8 @@ static struct {
     int64_t cycle_at, interval_start, scanned_at_ns;
     struct window window;
     double utilization;
-    int64_t idle_since;
+    int64_t idle_since; /* the last change outside calls */
+    int64_t called_at;  /* the last cycle before or in which a call ran */
     atomic_bool has_dozed; /* since the last cycle */
     uint64_t calls_ended; /* at the last cycle */
     uint64_t bytes_read;
@@ -55,12 +57,15 @@ static struct window open_window(int64_t now) {
 }
 
 /* Such a process only does housekeeping, which is not worth polling for, even if the ticks miss it. */
-static bool is_long_idle(int64_t now) { return state.has_dozed && now - state.idle_since >= LONG_IDLE_NS; }
+static bool is_long_idle(int64_t now) {
+    return state.has_dozed && now - Py_MAX(state.idle_since, state.called_at) >= LONG_IDLE_NS;
+}
 
 static void adapt_rates(int64_t now) {
     struct window ended = state.window, next = state.window = open_window(now);
     int64_t own_ns = next.own_ns - ended.own_ns, cpu_ns = next.process_ns - ended.process_ns - own_ns;
     state.utilization = (double)cpu_ns / (double)(now - ended.start);
+    if (state.utilization > MAX_IDLE_UTILIZATION && state.called_at < ended.start) state.idle_since = now;
     log_lock();
     set_cpu_utilization(state.utilization);
     /* At most until the end of the next window, which may be one pause late. */
@@ -108,9 +113,8 @@ static void run_cycle(int64_t now) {
     keep_timer_signal(0);
     int64_t unexplained_ns = update_cpu_clocks(now);
     log_unlock();
-    bool has_moved = sample_wall_time(state.cycle_at, now);
-    bool had_calls = state.calls_ended != calls_begun; /* any that began or was running since the last cycle */
-    if (has_moved || had_calls || state.utilization > MAX_IDLE_UTILIZATION) state.idle_since = now;
+    if (sample_wall_time(state.cycle_at, now)) state.idle_since = now;
+    if (state.calls_ended != calls_begun) state.called_at = now;
     state.calls_ended = calls_ended;
     state.cycle_at = now;
     state.window.cycles++;
@@ -159,7 +163,8 @@ static void *sample_until_stopped(void *unused) {
         }
         if (now >= cycle_due) {
             run_cycle(now);
-            pause_ns = begin_pause(&sampling_thread, state.pause_ns, now - state.idle_since);
+            int64_t idle_ns = state.called_at == now ? 0 : now - state.idle_since;
+            pause_ns = begin_pause(&sampling_thread, state.pause_ns, idle_ns);
             state.has_dozed = pause_ns > state.pause_ns;
             cycle_due = now + jittered(pause_ns);
             threads_due = now;

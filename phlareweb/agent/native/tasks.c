@@ -33,7 +33,7 @@ static struct {
     int64_t at, elapsed_ns;
     int64_t dozed_ns; /* the part of `elapsed_ns` whose cycles were skipped, and in which no call ran */
     uint64_t tasks, stride;
-    uint64_t stacks_hash; /* of all samples, in any order */
+    uint64_t stacks_hash; /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
 } cycle;
@@ -140,7 +140,7 @@ static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
     if (!log_string(EVENT_NAME, (uintptr_t)name)) return;
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
     if (!event) return;
-    cycle.stacks_hash += hash_of_sample(event);
+    if (!event->call.id) cycle.stacks_hash += hash_of_sample(event);
     event->value = (cycle.elapsed_ns - (event->call.id ? cycle.dozed_ns : 0)) * (int64_t)cycle.stride;
     event->count = (int64_t)cycle.stride;
     event->reference = (uint64_t)cycle.at;
@@ -260,9 +260,9 @@ static void run_cycle(PyThreadState *state) {
 
 /* Returns false if the thread must end. After a call has ended a doze, the next cycle is when it would have been
  * without the doze. A cycle at a fixed delay would always hit or miss the same part of a request. */
-static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_since) {
+static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_ns) {
     int64_t now = read_clock(CLOCK_MONOTONIC), due = now + jittered(pause_ns);
-    int64_t doze_ns = begin_pause(&task_thread, pause_ns, now - idle_since);
+    int64_t doze_ns = begin_pause(&task_thread, pause_ns, idle_ns);
     cycle.dozed_ns = 0;
     if (doze_ns > pause_ns) {
         if (!sleep_unless_stopped(&task_thread, jittered(doze_ns))) return false;
@@ -279,13 +279,14 @@ static void *sample_until_stopped(void *unused) {
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
     if (!state) return NULL;
-    int64_t idle_since = cycle.at = read_clock(CLOCK_MONOTONIC);
+    int64_t idle_since = cycle.at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
-    for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_since);) {
+    for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_ns);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
         uint64_t previous_hash = cycle.stacks_hash;
         run_cycle(state);
-        if (cycle.stacks_hash != previous_hash || calls_begun != previous_calls) idle_since = cycle.at;
+        if (cycle.stacks_hash != previous_hash) idle_since = cycle.at;
+        idle_ns = calls_begun == previous_calls ? cycle.at - idle_since : 0;
         previous_calls = calls_ended;
         int64_t affordable_ns = (int64_t)((double)(read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns) / MAX_CPU_SHARE);
         pause_ns = Py_MIN(Py_MAX(period_ns, (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);

@@ -37,7 +37,7 @@ struct thread {
     } task_wait;
     struct wall_sample {
         int64_t at, cpu_ns; /* both clocks at the last sample */
-        uint64_t stack_hash;
+        uint64_t stack_hash; /* of the last sample outside a call */
         bool is_logged, has_call;
         int64_t repeated_ns, repeats; /* not yet logged */
     } wall;

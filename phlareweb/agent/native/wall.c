@@ -6,7 +6,7 @@
 
 #define ATTEMPTS 3
 
-/* Returns whether the thread has a new stack. */
+/* Returns whether the thread has a new stack outside calls. */
 static bool sample_thread(struct thread *thread, int64_t previous_cycle, int64_t now) {
     struct wall_sample *last = &thread->wall;
     /* A new thread's sample has the full weight, because it also represents the threads that no cycle finds. */
@@ -35,10 +35,10 @@ static bool sample_thread(struct thread *thread, int64_t previous_cycle, int64_t
     event->detail = is_waiting_for_tasks(thread, event->call.id);
     if (event->call.id) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
     event->reference = (uint64_t)now;
-    uint64_t previous_hash = last->stack_hash;
-    *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .stack_hash = hash_of_sample(event),
-                                 .is_logged = true, .has_call = event->call.id};
-    return last->stack_hash != previous_hash;
+    uint64_t previous_hash = last->stack_hash, hash = event->call.id ? previous_hash : hash_of_sample(event);
+    *last = (struct wall_sample){.at = now, .cpu_ns = thread->cpu_ns, .stack_hash = hash, .is_logged = true,
+                                 .has_call = event->call.id};
+    return hash != previous_hash;
 }
 
 bool sample_wall_time(int64_t previous_cycle, int64_t now) {

@@ -21,20 +21,21 @@ def wake_ups(name):
 """
 
 THREAD = """
-def wait():
+def wait(seconds):
     began = time.monotonic()
-    time.sleep(6)
+    time.sleep(seconds)
     return time.monotonic() - began
 
 def serve():
-    time.sleep(1)
+    time.sleep(0.1)
 
-before = wake_ups("phlare-sampler")
-idle = wait()
-idle_wake_ups = wake_ups("phlare-sampler") - before
-with agent.call("serve"):
-    serve()
-print(json.dumps([idle_wake_ups, idle + wait()]))
+counts, idle = [], 0
+for seconds in (0.5, 6, *[0.9] * 10):
+    idle += wait(seconds)
+    with agent.call("serve"):
+        counts.append(wake_ups("phlare-sampler"))
+        serve()
+print(json.dumps([counts[1] - counts[0], counts[-1] - counts[1], idle]))
 """
 
 LOOP = """
@@ -67,13 +68,12 @@ asyncio.run(main())
 """
 
 
-def test_the_sampler_dozes_while_nothing_runs(receiver: ProfileReceiver) -> None:
-    # Its first quarter of a second, in which it polls, is not counted.
-    command = [sys.executable, "-c", "import time; time.sleep(0.5)" + WAKE_UPS + THREAD]
+def test_the_sampler_dozes_while_nothing_runs_and_between_calls(receiver: ProfileReceiver) -> None:
+    done = receiver.profile([sys.executable, "-c", WAKE_UPS + THREAD])
+    idle_wake_ups, serving_wake_ups, idle_seconds = json.loads(done.stdout)
 
-    wake_ups, idle_seconds = json.loads(receiver.profile(command).stdout)
-
-    assert wake_ups < 80, "at the full rate, it wakes up 120 times"
+    assert idle_wake_ups < 80, "at the full rate, it wakes up 120 times"
+    assert serving_wake_ups < 150, "at the full rate, it wakes up 200 times"
     assert receiver.total("wall", "wait") / 1e9 == pytest.approx(idle_seconds, abs=1)
     assert receiver.total("wall", "serve", task="serve") > 0.7 * receiver.total("wall", task="serve")
 
