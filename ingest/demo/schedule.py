@@ -1,8 +1,8 @@
-"""The demo's push schedule: a small shop with five services in two regions, and a load that rises and falls.
+"""The demo's push schedule: a small shop with six services in two regions, and a load that rises and falls.
 
-Two services get a worse release at the same time, and one leaks memory. The schedule is a pure function of time and of
-that release time, so a second run pushes identical profiles, which the server deduplicates, and ``--follow`` continues
-the same curves.
+Two services get a worse release at the same time, one leaks memory, and one slows down later without a deploy. The
+schedule is a pure function of time and of that release time, so a second run pushes identical profiles, which the
+server deduplicates, and ``--follow`` continues the same curves.
 """
 
 from __future__ import annotations
@@ -31,17 +31,20 @@ LEAK_LEAD_SECONDS = 25 * 60
 LEAK_BYTES_PER_SECOND = 200_000
 #: The leaking process runs out of memory and restarts after this time.
 LEAK_RESTART_SECONDS = 4 * 3600
+#: The incident begins this long after the new releases, so that it is not mistaken for an effect of theirs.
+INCIDENT_DELAY_SECONDS = 10 * 60
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """A sequence of profiles from one service and region."""
+    """A sequence of profiles from one process."""
 
-    kinds: tuple[str, ...]  #: kinds of recordings; if there are two, the second is the new release
+    kinds: tuple[str, ...]  #: kinds of recordings; if there are two, the second follows the change
     labels: tuple[tuple[str, str], ...]
     day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
     swing: float = 0.5  #: how far the load rises above and falls below its mean
     leaking: str = ""  #: the function whose memory grows, in a stream of heap profiles
+    change_delay_seconds: int = 0  #: the time from the new releases to the change
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -60,6 +63,8 @@ STREAMS = (
     # The function has no samples of its own in the recording with the lowest load.
     Stream(("node_heap",), EU, swing=0.05, leaking="handleHome"),
     Stream(("java_cpu",), EU, 0.5),
+    Stream(("payments_usual",), (*EU, ("host", "pay-1"))),
+    Stream(("payments_usual", "payments_slow"), (*EU, ("host", "pay-2")), change_delay_seconds=INCIDENT_DELAY_SECONDS),
     Stream(("fastapi_2.3.0", "fastapi_2.4.0"), EU),
     Stream(("fastapi_2.3.0", "fastapi_2.4.0"), US, 0.3),
 )
@@ -101,16 +106,18 @@ def schedule(
     """
     by_load = _by_load(recordings)
     companions: dict[str, list[DemoRecording]] = defaultdict(list)
-    for one in recordings:
-        companions[one.sent_with].append(one)
+    for recording in recordings:
+        companions[recording.sent_with].append(recording)
     step_ns = interval_seconds * NS_PER_SECOND
     for tick_ns in range(start_ns // step_ns * step_ns, end_ns, step_ns):
         for number, stream in enumerate(streams):
             time_ns = tick_ns + step_ns * number // len(streams)
             if start_ns <= time_ns < end_ns:
-                choice = by_load[stream.kinds[-1 if time_ns > release_ns else 0]]
+                has_changed = time_ns > release_ns + stream.change_delay_seconds * NS_PER_SECOND
+                choice = by_load[stream.kinds[-1 if has_changed else 0]]
                 chosen = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
-                yield from (_push(one, stream, time_ns, release_ns) for one in (chosen, *companions[chosen.name]))
+                for recording in (chosen, *companions[chosen.name]):
+                    yield _push(recording, stream, time_ns, release_ns)
 
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:

@@ -38,19 +38,31 @@ class Source:
     labels: tuple[tuple[str, str], ...] = ()
     first: int = 1  #: the number of the first file that covers a whole interval
     sent_with: str = ""  #: the kind of CPU profile that was pushed together with these profiles
+    count: int = COUNT
+
+
+def _uploads(cpu: Source, *more_names: str) -> list[Source]:
+    """Return the CPU profiles of a service under ``phlare run``, and the profiles that were pushed with them."""
+    return [cpu] + [
+        replace(
+            cpu, kind=f"{cpu.kind}_{name}", pattern=cpu.pattern.replace(cpu.name, name), name=name, sent_with=cpu.kind
+        )
+        for name in ("wall", "memory", "calls", "call_durations", "call_samples", *more_names)
+    ]
 
 
 def _tracking(version: str, *more_names: str) -> list[Source]:
     """Return the profiles of one release of the tracking service."""
-    kind, labels = f"fastapi_{version}", (("version", version),)
-    cpu = Source(
-        kind, f"{version}/process_cpu-{{}}.pb.gz", "python", "phlare run", "tracking", "process_cpu", labels, 4
-    )
-    others = [
-        replace(cpu, kind=f"{kind}_{name}", pattern=f"{version}/{name}-{{}}.pb.gz", name=name, sent_with=kind)
-        for name in ("wall", "memory", "calls", "call_durations", "call_samples", "sql", "stalls", *more_names)
-    ]
-    return [cpu, *others]
+    pattern, labels = f"{version}/process_cpu-{{}}.pb.gz", (("version", version),)
+    cpu = Source(f"fastapi_{version}", pattern, "python", "phlare run", "tracking", "process_cpu", labels, first=4)
+    return _uploads(cpu, "sql", "stalls", *more_names)
+
+
+def _payments(state: str) -> list[Source]:
+    """Return the profiles of the payments with a usual or a slow fraud check. They cover half a cycle of the load."""
+    pattern, labels = f"{state}/process_cpu-{{}}.pb.gz", (("version", "3.1.0"),)
+    cpu = Source(f"payments_{state}", pattern, "python", "phlare run", "payments", "process_cpu", labels, first=7)
+    return _uploads(replace(cpu, count=COUNT // 2), "outgoing")
 
 
 SOURCES = (
@@ -65,6 +77,8 @@ SOURCES = (
     Source("java_cpu", "java/cpu-{}.pb.gz", "java", "async-profiler 4.2", "billing", "process_cpu"),
     *_tracking("2.3.0"),
     *_tracking("2.4.0", "call_failures"),
+    *_payments("usual"),
+    *_payments("slow"),
 )  # fmt: skip
 
 
@@ -72,9 +86,12 @@ def collect(folder: Path) -> list[dict[str, Any]]:
     """Write the recordings and return their descriptions."""
     described = []
     for source in SOURCES:
-        for number in range(1, COUNT + 1):
+        for number in range(1, source.count + 1):
             name = f"{source.kind}_{number}"
             new, stored = folder / source.pattern.format(source.first + number - 1), RECORDINGS / f"{name}.pb.gz"
+            if source.name == "call_samples" and not (new if new.parent.is_dir() else stored).exists():
+                stored.unlink(missing_ok=True)  # no call of this upload was sampled
+                continue
             if new.parent.is_dir():
                 profile = _read(new)
                 if source.language == "java":

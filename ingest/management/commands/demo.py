@@ -22,7 +22,7 @@ from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
-from ingest.demo.schedule import STREAMS, Push, release_time, schedule
+from ingest.demo.schedule import INCIDENT_DELAY_SECONDS, STREAMS, Push, release_time, schedule
 from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
 from ingest.text.token_text import clean_token, header_problem
@@ -72,6 +72,13 @@ class Command(BaseCommand):
             release_ns = client.earlier_release_time(start_ns) or release_time(start_ns, end_ns)
             pushes = partial(schedule, load_recordings(), interval_seconds=options["interval"], release_ns=release_ns)
             self._fill(client, list(pushes(start_ns, end_ns)), options["threads"], stop, tally)
+            incident_ns = release_ns + INCIDENT_DELAY_SECONDS * NS_PER_SECOND
+            if start_ns < incident_ns < end_ns and not stop.is_set() and not tally.not_stored:
+                minutes = (end_ns - incident_ns) // NS_PER_SECOND // 60
+                print(
+                    f"an incident to look into: payments slowed down {minutes} min ago, without a deploy",
+                    file=sys.stderr,
+                )
             if rejection := client.add_rules(NAMESPACE, GROUP):
                 self.stderr.write(f"the example alerting rule was not added: {rejection}")
             else:

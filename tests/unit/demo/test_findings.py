@@ -7,10 +7,12 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from ingest.calls.kinds import CallKinds
 from ingest.calls.reader import CallReader
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.findings.memory import MemoryCheck
 from ingest.findings.releases import judge_releases
+from ingest.findings.rises import RiseCheck, rise_findings
 from ingest.findings.stalls import StallCheck
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
@@ -21,6 +23,7 @@ from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
 TRACKING = [one for one in STREAMS if "fastapi_2.4.0" in one.kinds]
+PAYMENTS = [stream for stream in STREAMS if "payments_usual" in stream.kinds]
 #: What the finding about each route says, and the line that it links to.
 REGRESSIONS = {
     "/orders": ("21 queries", "app.py:78"),
@@ -49,6 +52,20 @@ def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> N
 
     [stall] = StallCheck(querier, TENANT, "version", [CPU_TIME], now_ms).findings()
     assert "fetch_carrier_label (app.py:119) in GET /label causes 100 %" in stall.text
+
+
+@pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 7))
+def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) -> None:
+    now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
+    querier = demo_hour(now_ms, PAYMENTS).querier()
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+
+    rises = RiseCheck(querier, comparer, CallKinds(""), TENANT, "version", "payments", now_ms).rises(())
+
+    [finding] = rise_findings("payments", rises)
+    assert finding.title == "POST /payments"
+    assert finding.since_ms == (now_ms // 60_000 - 15) * 60_000
+    assert finding.cause == "post (payments.py:49): fraud-check:8080, on host pay-2"
 
 
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 3))

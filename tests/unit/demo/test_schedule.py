@@ -35,7 +35,8 @@ def test_every_time_lies_in_the_range_and_the_oldest_come_first() -> None:
 def test_every_stream_pushes_once_per_interval() -> None:
     by_series: dict[tuple[tuple[str, str], ...], list[int]] = defaultdict(list)
     for push in pushes():
-        by_series[tuple(pair for pair in push.labels if pair[0] != "version")].append(push.time_ns)
+        if push.recording.labels["__name__"] != "call_samples":  # an upload may have no sampled call
+            by_series[tuple(pair for pair in push.labels if pair[0] != "version")].append(push.time_ns)
 
     one_interval = pushes(END_NS - INTERVAL_SECONDS * NS_PER_SECOND)
     assert len([push for push in one_interval if not push.recording.sent_with]) == len(STREAMS)
