@@ -48,19 +48,26 @@ def split_duration(
     return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
 
 
-def with_compiled_queries(cpu: Sequence[StackCost], sql: Iterable[StackCost]) -> list[StackCost]:
+def with_compiled_queries(
+    cpu: Sequence[StackCost], sql: Iterable[StackCost], wall: Iterable[StackCost]
+) -> list[StackCost]:
     """Mark the CPU time inside the queries of a driver that has no Python frames, such as ``sqlite3``.
 
     It is sampled in the frame that calls the driver, and is at most the measured duration of that frame's queries.
+    The frame may also work outside them, as in ``execute(...).fetchall()``, so they get their share of its wall time.
     """
     measured: dict[CallSite, float] = defaultdict(float)
     for cost in sql:
         callers = cost.stack()[1:2] if cost.leaf.file == STATEMENT_FILE else [cost.leaf]
         if callers and not cost.is_in_query:
             measured[callers[0]] += cost.value
+    elapsed: dict[CallSite, float] = defaultdict(float)
+    for cost in wall:
+        elapsed[cost.leaf] += cost.value
+    shares = {site: value / max(value, elapsed[site]) for site, value in measured.items() if value}
     marked = []
     for cost in cpu:
-        if not cost.is_in_query and (inside := min(cost.value, measured[cost.leaf])) > 0:
+        if not cost.is_in_query and (inside := min(cost.value * shares.get(cost.leaf, 0), measured[cost.leaf])) > 0:
             measured[cost.leaf] -= inside
             marked.append(replace(cost, value=inside, is_in_query=True))
             cost = replace(cost, value=cost.value - inside)

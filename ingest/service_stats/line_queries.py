@@ -63,7 +63,7 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
     wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
-    cpu = with_compiled_queries(cpu, sql)
+    cpu = with_compiled_queries(cpu, sql, wall)
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
     costs = split_duration(duration_ns / calls, wall, cpu, sql)
     if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
-from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP, extrapolated, split_duration
-from ingest.service_stats.line_table import line_rows
+from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP, extrapolated, split_duration, with_compiled_queries
+from ingest.service_stats.line_table import line_rows, time_parts
 from ingest.service_stats.stack_costs import CostKind, StackCost
 
 LINES = [NO_SITE, *(CallSite(f"f{number % 7}", "app.py", number) for number in range(1, 40))]
@@ -49,3 +49,13 @@ def test_a_long_wait_without_a_stack_is_not_charged_to_the_sampled_lines() -> No
 def test_concurrent_waits_share_the_duration() -> None:
     wall = [StackCost(line, line, CostKind.WAIT, value) for line, value in ((LINES[1], 90), (LINES[2], 45))]
     assert [row.now.total for row in line_rows(split_duration(90, wall, [], []), [], True)] == pytest.approx([60, 30])
+
+
+def test_a_line_that_also_fetches_rows_keeps_the_cpu_time_outside_its_query() -> None:
+    # Half of the time is in `execute`, and the thread has a core half of the time.
+    wall, cpu, sql = (
+        [StackCost(LINES[1], LINES[1], kind, value)]
+        for kind, value in ((CostKind.WAIT, 8), (CostKind.CPU, 4), (CostKind.SQL, 4))
+    )
+    parts = time_parts(split_duration(8, wall, with_compiled_queries(cpu, sql, wall), sql))
+    assert {name: value for _, name, value in parts} == {"SQL": 4, "CPU": 2, "waiting": 2}
