@@ -9,6 +9,8 @@ import numpy as np
 
 from ingest.calls.totals import F64
 from ingest.findings.thresholds import (
+    MAX_SPIKE_FRACTION,
+    MIN_BASELINE_FRACTION,
     MIN_BASELINE_STEPS,
     MIN_DURATION_RISE_FACTOR,
     MIN_DURATION_RISE_NS,
@@ -43,12 +45,13 @@ def duration_rise(calls: F64, duration_ns: F64) -> ChangePoint | None:
         return None
     earlier, later = levels[:split], levels[split:]
     usual, level = float(np.median(earlier)), float(np.median(later))
-    error = float(np.minimum(earlier, np.sort(earlier)[-1 - SPIKE_STEPS]).std(ddof=1)) * math.sqrt(
-        1 / len(earlier) + 1 / len(later)
-    )
+    spikes = max(SPIKE_STEPS, int(MAX_SPIKE_FRACTION * len(earlier)))
+    capped = np.minimum(earlier, np.sort(earlier)[-1 - spikes])
+    error = float(capped.std(ddof=1)) * math.sqrt(1 / len(earlier) + 1 / len(later))
+    usual_mean = float(np.average(np.exp(capped), weights=calls[steps[:split]]))
     point = _change_point(calls, duration_ns, int(steps[split]))
     is_large = level - usual >= max(math.log(MIN_DURATION_RISE_FACTOR), MIN_RISE_ERRORS * error)
-    is_large &= point.after >= max(MIN_DURATION_RISE_FACTOR * point.before, point.before + MIN_DURATION_RISE_NS)
+    is_large &= point.after >= max(MIN_DURATION_RISE_FACTOR * usual_mean, point.before + MIN_DURATION_RISE_NS)
     is_high = later >= (usual + level) / 2
     is_lasting = is_high[-1] and is_high.mean() >= MIN_RISE_STEP_FRACTION
     return point if is_large and is_lasting and calls[point.step :].sum() >= MIN_RISE_CALLS else None
@@ -80,7 +83,8 @@ def _best_split(values: F64, weights: F64) -> int | None:
     sums = np.cumsum(values * weights)
     rise = (sums[-1] - sums[:-1]) / (total - before) - sums[:-1] / before
     split = 1 + int(np.argmax(rise * np.sqrt(before * (total - before))))
-    return split if MIN_BASELINE_STEPS <= split <= len(values) - MIN_RISE_STEPS else None
+    min_baseline = max(MIN_BASELINE_STEPS, MIN_BASELINE_FRACTION * len(values))
+    return split if min_baseline <= split <= len(values) - MIN_RISE_STEPS else None
 
 
 def _change_point(calls: F64, totals: F64, step: int) -> ChangePoint:

@@ -93,8 +93,12 @@ MAX_RISE_HOURS: Final = 24
 #: The steps with calls before a rise, which show the usual variation, and from its start on, which show that it lasts.
 MIN_BASELINE_STEPS: Final = 10
 MIN_RISE_STEPS: Final = 7
+#: Of all steps. An older rise has been found before, and a short dip at the start of the period only looks like one.
+MIN_BASELINE_FRACTION: Final = 0.2
 #: Spikes and bursts of up to this many steps are ignored, before a rise and within it.
 SPIKE_STEPS: Final = 3
+#: A long baseline may have several spikes, in up to this fraction of its steps.
+MAX_SPIKE_FRACTION: Final = 0.1
 #: The smallest rise of a mean duration, as a factor and in nanoseconds. Load alone often causes less.
 MIN_DURATION_RISE_FACTOR: Final = 1.6
 MIN_DURATION_RISE_NS: Final = 20e6

@@ -105,7 +105,7 @@ def main() -> None:
     wrong = {
         "load": false_sentences(services, Service.says_load),
         "memory": false_sentences(services, Service.says_memory),
-        "rises": false_rises(np.random.default_rng(2)),
+        "rises": statistics.mean(false_rises(np.random.default_rng(2 + week)) for week in range(WEEKS)),
         "releases": sum(one is not None for one in deploys) / WEEKS,
     }
     figure("false sentences a week, 20 services", sum(wrong.values()), "<= 1", **wrong)

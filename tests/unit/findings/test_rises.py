@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from ingest.calls.kinds import CallKinds
+from ingest.findings.change_points import duration_rise
 from ingest.findings.findings import FindingKind
 from ingest.findings.schedule import CheckRecord
 from ingest.findings.watch import AttentionState, AttentionWatch
@@ -94,3 +95,16 @@ def test_new_failures_name_their_exception_and_a_slow_host_is_named():
 def test_spikes_bursts_and_daily_load_are_no_rise(per_minute):
     route = quiet_route(np.random.default_rng(per_minute), 3000, per_minute)
     assert not any(route.has_rise(minute) for minute in range(90, 3000, 3))
+
+
+@pytest.mark.parametrize(
+    ("levels_ms", "start"),
+    [
+        pytest.param([*[100] * 30, *[500] * 3] * 2 + [100] * 17 + [200] * 7, 83, id="several earlier spikes"),
+        pytest.param([60] * 10 + [100] * 80, None, id="a dip at the start of the period"),
+    ],
+)
+def test_short_disturbances_of_the_baseline_neither_hide_nor_cause_a_rise(levels_ms, start):
+    calls = np.full(len(levels_ms), 60.0)
+    point = duration_rise(calls, calls * 1e6 * np.array(levels_ms))
+    assert (point and point.step) == start
