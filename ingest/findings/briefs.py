@@ -12,8 +12,8 @@ from ingest.text.units import quantity
 ARROW = " \N{RIGHTWARDS ARROW} "
 
 
-def brief_change(change: HandlerChange) -> str:
-    """Return the figure that grew by the largest factor, before and after. Failures come first."""
+def leading_measure(change: HandlerChange) -> Measure:
+    """Return the measure that grew by the largest factor. Failures come first."""
     left, right = change.left, change.right
 
     def rank(measure: Measure) -> tuple[bool, bool, float]:
@@ -21,7 +21,12 @@ def brief_change(change: HandlerChange) -> str:
         factor = right.mean(measure) / left.mean(measure) if left.mean(measure) else math.inf
         return kind is MeasureKind.OUTCOME, kind is not MeasureKind.WAIT, factor  # a wait is a part of the duration
 
-    measure = max((measure for measure, sign in change.signs.items() if sign > 0), key=rank)
+    return max((measure for measure, sign in change.signs.items() if sign > 0), key=rank)
+
+
+def brief_change(change: HandlerChange) -> str:
+    """Return the figure of :func:`leading_measure`, before and after."""
+    left, right, measure = change.left, change.right, leading_measure(change)
     before = "new" if change.is_new else _figure(measure, left.mean(measure))
     return f"{before}{ARROW}{_figure(measure, right.mean(measure))}{MEASURE_TABLE[measure].suffix}"
 

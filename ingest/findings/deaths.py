@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -14,8 +15,8 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
-from ingest.text.units import quantity
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from ingest.text.units import elapsed, quantity, shown_ns
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
 
 def judge_deaths(reader: IncidentReader, tenant: str, known: Sequence[Finding], now_ms: int) -> Iterator[Finding]:
@@ -48,13 +49,15 @@ def _finding(reader: IncidentReader, sel: Selection, deaths: Sequence[Death]) ->
         for site, size in read_last_memory(reader, sel, death).lines[:1]:
             holder = f"{site.function} ({site.position})"
             sentences += [f"{holder} held {quantity(size, 'bytes')}."] if site.position else []
+    period = elapsed(60 * max(1, math.ceil((death.time_ms - deaths[-1].time_ms) / MS_PER_MINUTE)))
     if earlier:
-        sentences.append(f"{earlier} more died in the {DEATH_HOURS} hours before.")
+        first = shown_ns(deaths[-1].time_ms * NS_PER_MS)
+        sentences.append(f"{earlier} more died in the {period} before, since {first} UTC.")
     return Finding(
         kind=FindingKind.DEATH,
         subject=death.service,
         service=death.service,
-        title=f"{len(deaths)} processes died" if earlier else "A process died",
+        title=f"{len(deaths)} processes died in {period}" if earlier else "A process died",
         change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
         cause=line,
         text=" ".join(sentences),

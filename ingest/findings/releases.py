@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from ingest.calls.measures import Measure
-from ingest.findings.briefs import ARROW, brief_cause, brief_change
+from ingest.findings.briefs import ARROW, brief_cause, brief_change, leading_measure
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, difference, endpoint, explore, service_page
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -22,13 +22,14 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.releases.analysis.call_changes import HandlerChange
+from ingest.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.releases.analysis.call_summary import describe_handler
 from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.releases.analysis.summary import further_causes, sentence
 from ingest.releases.comparer import Comparer
 from ingest.releases.detection import Release, Releases
 from ingest.releases.status import release_status
+from ingest.service_stats.outliers import read_outlier
 from ingest.text.units import counted
 from ingest.time_units import MS_PER_MINUTE
 
@@ -139,7 +140,7 @@ def judge_releases(
                 comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
                 if (grown := slower(comparison)) is not None:
                     is_rollback = release_status(querier, every, label, release).is_rollback
-                    findings = list(_ReleaseFindings(release, is_rollback, before, after).of(grown, draw))
+                    findings = list(_ReleaseFindings(querier, release, is_rollback, before, after).of(grown, draw))
                 last = msgspec.structs.replace(
                     last,
                     profiles=profiles,
@@ -181,10 +182,20 @@ def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: 
         yield Selection((tenant,), matchers, one, start_ms, now_ms)
 
 
+def _slower_destination(change: HandlerChange) -> Cause | None:
+    """Return the destination that got slower, unless the handler also has a change that points to the release."""
+    has_upgrade = any(cause.growth and cause.growth.upgrade for cause in change.causes.values())
+    # An exception that another line raises has nothing to do with the destination.
+    failure, destination = change.causes.get(Measure.FAILURES), change.slower_destination
+    fails_elsewhere = failure and destination and failure.site.file and failure.site[:2] != destination.site[:2]
+    return None if has_upgrade or fails_elsewhere or change.signs.get(Measure.QUERIES) == 1 else destination
+
+
 @dataclass(frozen=True, slots=True)
 class _ReleaseFindings:
     """Builds the findings about one release."""
 
+    querier: Querier
     release: Release
     is_rollback: bool
     before: Selection
@@ -194,7 +205,8 @@ class _ReleaseFindings:
         """Yield a finding for each cause of worse routes and tasks, and one for the functions that remain."""
         handlers, by_cause = found.handlers or (), defaultdict(list)
         for change in handlers[:_MAX_LISTED]:
-            by_cause[brief_cause(change.cause) or change.handler].append(change)
+            destination = _slower_destination(change)
+            by_cause[destination.detail if destination else brief_cause(change.cause) or change.handler].append(change)
         yield from (self._of_handler(worst, others, len(handlers)) for worst, *others in by_cause.values())
         if causes := further_causes(found):
             yield self._of_functions(replace(found, findings=tuple(causes), handlers=()), draw)
@@ -210,8 +222,9 @@ class _ReleaseFindings:
         releases = {"release": self.release.value, "baseline": self.release.before}
         is_failing = change.signs.get(Measure.FAILURES) == 1
         path = overview = service_page(service, from_ms, tab="releases", **releases)
+        destination = _slower_destination(change)
         if change.handler.name:
-            site = change.cause.site if change.cause else None
+            site = line.site if (line := destination or change.cause) else None
             path = endpoint(service, change.handler, site, from_ms, **releases, show="failed" * is_failing)
         sides = (
             replace(sel, matchers=(*sel.matchers, *change.handler.exact_matchers)) for sel in (self.before, self.after)
@@ -220,22 +233,47 @@ class _ReleaseFindings:
         more += [Link(f"All {count} routes and tasks that got worse", overview)] * bool(others or count > _MAX_LISTED)
         and_more = f" and {len(others)} more" if others else ""
         affected = ", ".join(other.handler.title or "all calls" for other in others)
-        also = affected and f" The same cause affects {affected}."
         title = self._title("got worse" if is_failing else "got slower", names_release=False)
+        value, outlier = self.release.value, self._outlier(change)
+        described = describe_handler(change, "" if destination else value, first=leading_measure(change))
+        cause = f"{destination.detail} got slower" if destination else brief_cause(change.cause)
+        cause = ", on ".join(filter(None, (cause, outlier)))
+        sentences = [f"{title}: {described}"]
+        if destination:
+            cause += f"; coincides with {value}, which may not be the cause"
+            sentences.append(
+                f"The destination {destination.detail} got slower, and is not called more often. "
+                f"This coincides with release {value}, which may not be its cause."
+            )
+        if outlier:
+            sentences.append(f"The {outlier} accounts for it.")
+        if affected:
+            sentences.append(f"The same cause affects {affected}.")
         return Finding(
             kind=FindingKind.RELEASE,
             subject="\0".join((service, self.release.value, *change.handler)),
-            text=f"{title}: {describe_handler(change, self.release.value)}{also}",
+            text=" ".join(sentences),
             service=service,
-            title=f"{change.handler.title or 'All calls'}{and_more} in {self.release.value}",
+            title=f"{change.handler.title or 'All calls'}{and_more}{'' if destination else f' in {value}'}",
             change=brief_change(change),
-            cause=brief_cause(change.cause),
+            cause=cause,
             path=path,
             since_ms=self.release.first_seen_ms,
             size=change.points,
             more=tuple(more),
             is_failing=is_failing,
         )
+
+    def _outlier(self, change: HandlerChange) -> str:
+        """Return the host, pod or region to which a longer duration is confined, such as ``host web-2``."""
+        if change.is_new or change.signs.get(Measure.DURATION) != 1 or not change.handler.name:
+            return ""
+        matchers = (*self.after.matchers, *change.handler.exact_matchers)
+        since = replace(self.after, matchers=matchers, start_ms=self.release.first_seen_ms)
+        outlier = whole(read_outlier(self.querier, since))
+        # If the others got slower too, the slowest host does not account for the change.
+        halfway_ns = (change.left.mean(Measure.DURATION) + change.right.mean(Measure.DURATION)) / 2
+        return f"{outlier.label} {outlier.value}" if outlier and outlier.others_ns < halfway_ns else ""
 
     def _of_functions(self, found: Comparison, draw: Draw) -> Finding:
         kind, worst = self.after.profile_type, found.findings[0]

@@ -18,10 +18,20 @@ from ingest.calls.totals import CallTotals
 from ingest.findings.briefs import brief_cause, brief_change
 from ingest.findings.change_points import duration_rise, failure_rise
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, service_page
-from ingest.findings.thresholds import MAX_RISE_HOURS, MIN_BASELINE_STEPS, MIN_POINTS, MIN_RISE_STEPS, RISE_MINUTES
+from ingest.findings.slow_runs import run_rise
+from ingest.findings.thresholds import (
+    MAX_RISE_HOURS,
+    MIN_BASELINE_STEPS,
+    MIN_POINTS,
+    MIN_RISE_STEPS,
+    RISE_MINUTES,
+    RUN_RISE_HOURS,
+)
+from ingest.incidents.reader import IncidentReader
+from ingest.incidents.runs import ScriptRun, read_runs
 from ingest.profiles.call_types import CALLS, CPU_TIME
-from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.calls import HANDLER_LABELS, LABEL_TASK, Handler, handler_of
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.service import Querier
@@ -40,6 +50,8 @@ _DELIVERY_MS: Final = 30 * MS_PER_SECOND
 _MAX_EXPLAINED: Final = 3
 #: Rises that begin within this time, and have the same cause, are one finding.
 _SAME_START_MS: Final = 3 * MS_PER_MINUTE
+#: Maximum number of runs in a chart.
+_MAX_CHARTED_RUNS: Final = 90
 
 
 class Rise(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -58,6 +70,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True):
     cause: str = ""  #: that line and what it calls, in short
     detail: str = ""  #: only what it calls or raises
     outlier: str = ""  #: such as ``host web-2``
+    is_of_runs: bool = False  #: of a script; ``values`` are then the durations of its last runs
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +85,7 @@ class RiseCheck:
     service: str
     now_ms: int
 
-    def rises(self, known: Sequence[Rise]) -> tuple[Rise, ...]:
+    def rises(self, known: Sequence[Rise], has_runs: bool) -> tuple[Rise, ...]:
         """Return the ``known`` rises that go on and the new ones, the worst first."""
         by_release, rises = self._read(), {}
         for (handler, release), totals in by_release.items():
@@ -83,7 +96,10 @@ class RiseCheck:
                     rises[handler, measure] = Rise(handler, measure, release, since_ms, point.before, point.after, 0.0)
         # An earlier start and baseline take precedence, unless that rise is over.
         every = {(rise.handler, rise.measure): self._updated(rise, by_release) for rise in rises.values()}
-        every |= {(rise.handler, rise.measure): kept for rise in known if (kept := self._updated(rise, by_release))}
+        of_calls, of_runs = [rise for rise in known if not rise.is_of_runs], [rise for rise in known if rise.is_of_runs]
+        every |= {(rise.handler, rise.measure): kept for rise in of_calls if (kept := self._updated(rise, by_release))}
+        if has_runs or of_runs:
+            every |= {(rise.handler, rise.measure): rise for rise in self._run_rises(of_runs)}
         ranked = sorted(filter(None, every.values()), key=lambda rise: (rise.measure is Measure.DURATION, -rise.excess))
         unexplained = [rise for rise in ranked if self._needs_cause(rise)][:_MAX_EXPLAINED]
         return tuple(self._explained(rise) if rise in unexplained else rise for rise in ranked)
@@ -117,6 +133,31 @@ class RiseCheck:
                 if (handler := handler_of(labels)) and (is_of_failures or self.kinds.of(labels).has_latency):
                     tables[handler, labels.get(self.release_label, "")].of_type(profile_type)[:] += line
         return dict(tables)
+
+    def _run_rises(self, known: Sequence[Rise]) -> Iterator[Rise]:
+        """Yield the scripts whose latest release takes longer than it did. Failed runs may have ended early."""
+        recent = replace(self._selection, end_ms=self.now_ms - _DELIVERY_MS)
+        longer = replace(recent, start_ms=self.now_ms - RUN_RISE_HOURS * MS_PER_HOUR)
+        by_script: dict[str, list[ScriptRun]] = defaultdict(list)
+        for run in read_runs(IncidentReader(self.querier), longer if self.querier.reads_all_of(longer) else recent):
+            by_script[run.script].append(run)
+        for script, listed in by_script.items():
+            handler, release = Handler(LABEL_TASK, script), label_value(listed[0].labels, self.release_label)
+            runs = [
+                run
+                for run in listed[::-1]
+                if not run.failure and label_value(run.labels, self.release_label) == release
+            ]
+            durations = [run.duration_ns for run in runs]
+            point = run_rise(durations)
+            if point and self.now_ms - (since_ms := runs[point.step].start_ms) <= MAX_RISE_HOURS * MS_PER_HOUR:
+                new = Rise(handler, Measure.DURATION, release, since_ms, point.before, 0.0, 0.0, is_of_runs=True)
+                rise = next((rise for rise in known if (rise.handler, rise.since_ms) == (handler, since_ms)), new)
+                excess = (
+                    (point.after - rise.before) * (len(runs) - point.step) * MS_PER_MINUTE / (self.now_ms - since_ms)
+                )
+                values = tuple(map(float, durations[-_MAX_CHARTED_RUNS:]))
+                yield msgspec.structs.replace(rise, after=point.after, excess=excess, values=values)
 
     def _updated(self, rise: Rise, by_release: Mapping[tuple[Handler, str], CallTotals]) -> Rise | None:
         """Return a rise with its current level, in any release, or None if it is over."""
@@ -200,18 +241,19 @@ def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
     if others:
         overview = service_page(service, rise.since_ms, baseline=BEFORE)
         more = (Link(f"All {1 + len(others)} routes and tasks that got worse then", overview),)
+    path = endpoint(service, rise.handler, rise.site, rise.since_ms, baseline=BEFORE, show="failed" * is_failing)
+    label = f"{'failed calls' if is_failing else 'mean duration'}, {RISE_MINUTES} minutes"
+    if rise.is_of_runs:
+        path = service_page(service, rise.since_ms - MS_PER_HOUR, tab="runs")
+        label = f"duration, {len(rise.values)} runs"
     return Finding(
         kind=FindingKind.RISE,
         subject="\0".join((service, rise.measure, *rise.handler)),
         text=" ".join(sentences),
-        path=endpoint(service, rise.handler, rise.site, rise.since_ms, baseline=BEFORE, show="failed" * is_failing),
+        path=path,
         since_ms=rise.since_ms,
         size=100 * rise.after if is_failing else rise.after / rise.before,
-        chart=Sparkline(
-            f"{'failed calls' if is_failing else 'mean duration'}, {RISE_MINUTES} minutes",
-            rise.values,
-            "share" if is_failing else "nanoseconds",
-        ),
+        chart=Sparkline(label, rise.values, "share" if is_failing else "nanoseconds"),
         more=more,
         service=service,
         title=rise.handler.title + (f" and {len(others)} more" if others else ""),

@@ -111,6 +111,13 @@ MIN_RISE_CALLS: Final = 20
 MIN_FAILURE_RISE: Final = 0.03
 MIN_FAILURE_RISE_FACTOR: Final = 3.0
 RISE_LEVEL: Final = 1e-7
+#: A script has too few calls for steps. Its latest runs must all exceed the longest earlier run, by a factor and in
+#: nanoseconds. The earlier runs span two days, so that a job that is busy at the same time every day is no finding.
+RUN_RISE_HOURS: Final = 48
+MIN_BASELINE_RUNS: Final = 5
+MIN_RISE_RUNS: Final = 3
+MIN_RUN_RISE_FACTOR: Final = 2.0
+MIN_RUN_RISE_NS: Final = 1e9
 
 #: For how many consecutive hours a service must have sent profiles, and for how many hours its silence is reported.
 SENT_HOURS: Final = 12

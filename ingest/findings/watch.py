@@ -26,7 +26,7 @@ from ingest.findings.stalls import StallCheck
 from ingest.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
 from ingest.incidents.reader import IncidentReader
 from ingest.profiles.call_types import CALL_DURATION, STALLS
-from ingest.profiles.incidents import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS
+from ingest.profiles.incidents import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher
@@ -195,7 +195,9 @@ class AttentionWatch:
         check = RiseCheck(
             self.querier, self.comparer, self.kinds, scope.tenant, scope.release_label, scope.service, scope.now_ms
         )
-        rises = state.rises | {scope.service: check.rises(state.rises.get(scope.service, ()))}
+        rises = state.rises | {
+            scope.service: check.rises(state.rises.get(scope.service, ()), RUNS in scope.sender.types)
+        }
         return msgspec.structs.replace(state, rises={service: own for service, own in rises.items() if own})
 
     def _releases(self, scope: _Scope, state: AttentionState) -> AttentionState:
@@ -255,7 +257,8 @@ def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: AttentionS
             limited = {service for service, sender in senders.items() if CGROUP_LIMIT in sender.types}
             return limited | {finding.subject for finding in state.limits}
         case CheckKind.RISES:
-            return {service for service, sender in senders.items() if CALL_DURATION in sender.types} | {*state.rises}
+            timed = {service for service, sender in senders.items() if sender.types & {CALL_DURATION, RUNS}}
+            return timed | {*state.rises}
         case CheckKind.RELEASES:
             listed = {one.service for one in state.releases.values() if one.finding or one.is_waiting}
             deployed = {service for service, one in senders.items() if len(one.releases - {""}) > 1}

@@ -23,7 +23,8 @@ def finding_lines(document: _Document, service: str) -> Iterator[str]:
     shown = [finding for finding in findings if not (finding["is_aside"] or finding["is_silenced"])]
     yield from document["unknown"]
     for finding in shown:
-        since = f" (since {_time(finding['since_ms'])})" if finding["since_ms"] else ""
+        preposition = "last at" if finding["kind"] == "death" else "since"
+        since = f" ({preposition} {_time(finding['since_ms'])})" if finding["since_ms"] else ""
         yield " ".join(filter(None, (f"{finding['kind']}{since}:", finding["text"], finding["advice"])))
     if not shown:
         is_known = document["judged_ms"] and not document["unknown"]

@@ -33,6 +33,8 @@ class HandlerChange:
     #: measure. For failures, the change in the percentage of the handler's calls that fail.
     sizes: Mapping[Measure, float]
     causes: Mapping[Measure, Cause]
+    #: Set if the added duration is in the same outgoing calls as before, which take longer. No verdict depends on it.
+    slower_destination: Cause | None = None
 
     @property
     def signs(self) -> dict[Measure, int]:

@@ -22,14 +22,14 @@ _MAX_NAMED: Final = 5
 _TIME_LEADS: Final = {Measure.DURATION: "It waits in", Measure.CPU: "The CPU time grew most in"}
 
 
-def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str) -> str:
-    """Describe how a route or task changed, and name the responsible lines."""
+def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str, first: Measure | None = None) -> str:
+    """Describe how a route or task changed, beginning with the measure ``first``, and name the responsible lines."""
     noun = "run" if one.handler.label == LABEL_TASK else "request" if one.handler.name else "call"
     subject, since = escape(one.handler.title) if one.handler.name else "The service", release and f" since {release}"
     if one.is_new:
         subject, since = f"{subject} is new{release and f' in {release}'} and", ""
     sentences: list[str] = []
-    for measure in _described(one):
+    for measure in sorted(_described(one), key=lambda measure: measure is not first):
         now, was, more = _clause(one, measure, noun, escape)
         scope = (
             "" if sentences else since if MEASURE_TABLE[measure].kind is MeasureKind.OUTCOME else f" per {noun}{since}"

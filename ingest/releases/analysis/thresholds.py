@@ -253,3 +253,8 @@ MIN_RUN_CHANGE_NS: Final = 100e6
 MIN_RUN_CPU_CHANGE_NS: Final = 20e6
 #: A side consists of whole runs if their CPU time and the side's agree to this fraction of the larger.
 MIN_RUN_FRACTION: Final = 0.8
+
+#: A destination is called about as often as before up to this factor, which allows for another mix of requests. It got
+#: slower if the longer calls account for this fraction of a handler's added duration.
+MAX_DESTINATION_CALLS_FACTOR: Final = 1.25
+MIN_DESTINATION_FRACTION: Final = 0.5

@@ -11,6 +11,7 @@ from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.thread_states import StateTimes
 from ingest.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, UncomparedHandler
 from ingest.releases.analysis.code_lines import PathValues, cause_at, failure_cause, grown_line, without_imports
+from ingest.releases.analysis.destinations import slower_destination
 from ingest.releases.analysis.new_work import WorkSpread, new_work
 from ingest.releases.analysis.per_call import Proposal
 from ingest.releases.analysis.thresholds import (
@@ -88,9 +89,18 @@ def with_causes(
         follow(replace(change, causes={**change.causes, **dict(_causes(change, read, change.handler in scripts))}))
         for change in first
     ]
+    traced = [_with_destination(change, read) for change in traced]
     is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
     return replace(comparison, changes=(*traced, *rest), limits=limits)
+
+
+def _with_destination(change: HandlerChange, read: StackReader) -> HandlerChange:
+    if change.is_new or not change.signs.get(Measure.DURATION) == change.signs.get(Measure.OUTGOING_TIME) == 1:
+        return change
+    added_ns = change.right.mean(Measure.DURATION) - change.left.mean(Measure.DURATION)
+    calls, times = (read(change.handler, measure) for measure in (Measure.OUTGOING_CALLS, Measure.OUTGOING_TIME))
+    return replace(change, slower_destination=slower_destination(added_ns, calls, times))
 
 
 def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:

@@ -25,6 +25,7 @@ _TYPES = {
     "calls": (("calls", "count"), _DURATION),
     "call_durations": (("calls", "count"), _DURATION),
     "call_failures": (("failures", "count"), _DURATION),
+    "outgoing": (("requests", "count"), _DURATION),
     "sql": (("queries", "count"), _DURATION),
 }
 
@@ -46,6 +47,7 @@ class Work:
     below: str = ""
     caller: int = 0  #: the line of the function ``view`` that calls ``function``, if it is a helper
     contention: float = 0  #: its wait grows by this multiple of the slowdown of a busy host
+    destination: str = ""  #: set if its wait is an outgoing call
 
     @property
     def stack(self) -> tuple[Frame, ...]:
@@ -103,6 +105,8 @@ def serve(
                         for state, time_ns in ((runnable, records[-1][2] - blocked), ("[other]", blocked)):
                             records.append(("thread_states", (work.stack[-1], (state, "", 0)), time_ns, 0))
                     records.append(("sql", work.stack, work.queries, wall_ns))
+                    called = (*work.stack, (work.destination, "<outgoing>", 0))
+                    records.append(("outgoing", called, bool(work.destination), wait_ns))
                     records.append(("call_failures", (*work.stack, (work.raises, "", 0)), bool(work.raises), wall_ns))
                 bound = math.ceil(2 ** (math.ceil(8 * math.log2(took_ns)) / 8))
                 records.append(("calls", ((route, "", 0),), 1, took_ns))

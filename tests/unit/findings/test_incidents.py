@@ -158,9 +158,11 @@ def test_a_death_names_its_cause_line_and_memory_and_is_listed_for_twelve_hours(
         **dict.fromkeys(
             (310, 12 * HOUR),
             "A process of shop on web-1 died (out of memory). It was last in export (views.py:30), serving POST /pay. "
-            "load_all_rows (views.py:5) held 400 MiB. 1 more died in the 12 hours before.",
+            "load_all_rows (views.py:5) held 400 MiB. 1 more died in the 4 min before, since 2027-01-14 18:01:40 UTC.",
         ),
     }
+    [latest] = results[start + 310]
+    assert (latest.title, latest.since_ms) == ("2 processes died in 4 min", NOW_MS + 1000 * (start + 300))
 
 
 def test_a_death_keeps_its_stack_if_the_range_is_cut_by_a_moving_limit() -> None:

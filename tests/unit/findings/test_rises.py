@@ -19,7 +19,8 @@ from ingest.releases.detection import Releases
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.findings.call_minutes import quiet_route
-from tests.support.querying.memory_sources import TENANT
+from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
+from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.unit.releases.test_verdicts import FAILING, plus
 
 PAY = Work("pay", 20, 1, 60, library="recv")
@@ -76,6 +77,96 @@ def test_a_slower_release_is_no_rise():
     run(traffic, 15, 27, SLOW)
     [state] = states(traffic, 27)
     assert {finding.kind for finding in state.findings} == {FindingKind.RELEASE}
+
+
+CHARGE = replace(PAY, destination="bank:443")
+
+
+def release_finding(after, on_host_b=None):
+    """Return the finding about a release on two hosts, whose route used to make one outgoing call."""
+    traffic = Traffic()
+    for host, work in (("a", after), ("b", on_host_b or after)):
+        run(traffic, 0, 12, [View("POST /order", 0.5, (Work("order", 10, 20), CHARGE))], version="1", host=host)
+        run(traffic, 12, 24, [View("POST /order", 0.5, work)], host=host)
+    [state] = states(traffic, 24)
+    [finding] = state.findings
+    assert finding.kind is FindingKind.RELEASE
+    return finding
+
+
+def test_a_destination_that_got_slower_only_coincides_with_the_release():
+    finding = release_finding((Work("order", 10, 20), replace(CHARGE, line=24, wait_ms=400)))
+    assert finding.title == "POST /order"
+    assert finding.cause == "bank:443 got slower; coincides with 2, which may not be the cause"
+    assert "since 2" not in finding.text
+    assert finding.text.endswith("This coincides with release 2, which may not be its cause.")
+    assert dict(parse_qsl(urlsplit(finding.path).query))["line"] == "/srv/views.py:24"
+
+
+@pytest.mark.parametrize(
+    "work",
+    [
+        (CHARGE,) * 4,
+        (replace(CHARGE, destination="other:443", wait_ms=400),),
+        (replace(CHARGE, wait_ms=160), Work("pause", 30, 0, 400)),
+        (replace(CHARGE, wait_ms=400), replace(FAILING, chance=0.6)),
+    ],
+    ids=["more calls", "new destination", "mostly another wait", "new exception"],
+)
+def test_a_release_is_blamed_for_its_own_changes(work):
+    finding = release_finding((Work("order", 10, 20), *work))
+    assert finding.title == "POST /order in 2"
+    assert "coincides" not in finding.text + finding.cause
+
+
+def test_a_release_finding_leads_with_the_largest_change_and_names_the_slow_host():
+    order = Work("order", 10, 35)
+    finding = release_finding((order, CHARGE), on_host_b=(order, CHARGE, Work("pause", 30, 0, 800)))
+    assert re.match(
+        r"shop got slower: POST /order lasts \d+ ms per request since 2, .* It takes \d+ ms of CPU", finding.text
+    )
+    assert finding.text.endswith("The host b accounts for it.")
+    assert finding.cause.endswith(", on host b")
+
+
+def test_the_slowest_host_is_not_named_if_all_got_slower():
+    usual = (Work("order", 10, 20), CHARGE)
+    finding = release_finding((*usual, Work("pause", 30, 0, 400)), on_host_b=(*usual, Work("pause", 30, 0, 1000)))
+    assert "host" not in finding.text + finding.cause
+
+
+def run_findings(*releases):
+    """Return the rises of a script that ran every two minutes until now. Each release is a list of durations."""
+    scripts, start_s = [], -120 * sum(map(len, releases))
+    for version, durations in enumerate(releases):
+        scripts.append(SimulatedProcess((("process", "0"), ("service_name", "shop"), ("version", str(version)))))
+        for seconds in durations:
+            scripts[-1].run(start_s, seconds, seconds / 2)
+            start_s += 120
+    return [finding for finding in tenant_of(*scripts).findings() if finding.kind is FindingKind.RISE]
+
+
+def test_a_script_whose_latest_runs_take_much_longer_is_a_rise():
+    [finding] = run_findings([1.2, 1.5, 1.3, 1.1, 1.4, 4, 9, 5, 6])
+    assert (finding.title, finding.change, finding.since_ms) == ("job.py", "1.3 s → 6 s", NOW_MS - 4 * 120_000)
+    assert finding.text.startswith("shop got slower without a deploy: job.py lasts 6 s per run, was 1.3.")
+    assert dict(parse_qsl(urlsplit(finding.path).query))["tab"] == "runs"
+
+
+@pytest.mark.parametrize(
+    "releases",
+    [
+        [[1] * 6 + [9] * 2],
+        [[1] * 4 + [9] * 4],
+        [[1] * 5 + [9] * 3 + [1]],
+        [[1, 6, 1, 1, 1, 1, 1] + [9] * 3],
+        [[0.2] * 5 + [0.9] * 3],
+        [[1] * 5, [9] * 3],
+    ],
+    ids=["two slow runs", "short history", "recovered", "varied before", "under a second", "deploy"],
+)
+def test_other_runs_are_no_rise(releases):
+    assert run_findings(*releases) == []
 
 
 def test_new_failures_name_their_exception_and_a_slow_host_is_named():

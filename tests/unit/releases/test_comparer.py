@@ -190,7 +190,7 @@ def test_the_finding_gives_the_cost_the_queries_and_their_line() -> None:
     (one,) = judge_releases(querier, comparer, releases, lambda *_: None, TENANT, "version", now_ms, {}).values()
     assert one.finding is not None
     assert one.finding.text.startswith(
-        "shop got slower: /cart takes 38 ms of CPU per request since 1.5, was 21. It runs 41 queries, was 3, from "
-        "views.py:88."
+        "shop got slower: /cart runs 41 queries per request since 1.5, was 3, from views.py:88. It takes 38 ms of "
+        "CPU, was 21."
     )
     assert "route%3D%22%2Fcart%22" in one.finding.more[0].path

@@ -19,6 +19,10 @@ def test_muted_findings_are_only_counted_and_other_services_are_left_out():
     ]
 
 
+def test_the_time_of_the_latest_death_is_not_shown_as_a_start():
+    assert lines([SHOWN | {"kind": "death"}])[0].startswith("death (last at 1970-01-01 00:01:00 UTC):")
+
+
 def test_no_findings_are_good_news_only_after_a_complete_analysis():
     assert lines([]) == ["Nothing needs attention."]
     assert "not all profiles" in lines([], judged_ms=None)[0]
