@@ -55,6 +55,11 @@ def endpoints(context: Context, **given: str) -> None:
 @click.command()
 @click.argument("service")
 @click.argument("endpoint", default="")
+@click.option(
+    "--run",
+    default="",
+    help="Show one run of a script, by its id in `phlare runs`. --base is then a run too; default: the previous one.",
+)
 @_service_options
 @server_options
 def lines(context: Context, **given: str) -> None:

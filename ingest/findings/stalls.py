@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -13,7 +13,6 @@ from numpy.typing import NDArray
 from ingest.findings.briefs import brief_site
 from ingest.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
 from ingest.findings.thresholds import (
-    MIN_RUNTIME_STALL_FRACTION,
     MIN_STALL_STEPS,
     MIN_STALLED,
     MIN_STALLS,
@@ -22,17 +21,15 @@ from ingest.findings.thresholds import (
 )
 from ingest.profiles.call_types import STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, Handler, handler_of
-from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
-from ingest.profiles.stacks.columns import Labels, StackProfile
-from ingest.profiles.stacks.function_lines import nodes_with_function
+from ingest.profiles.stacks.columns import Labels
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.releases.analysis.permutation_test import F64
+from ingest.service_stats.stalls import instance_of, of_handler, stall_cause
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
@@ -45,10 +42,6 @@ _GAP_STEPS: Final = 10
 #: The fraction of time spent in stalls is computed over at least this many steps.
 _MIN_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
-#: Maximum number of handlers whose stacks are read to find the cause.
-_MAX_HANDLERS: Final = 3
-#: Leaf frames of stalls that the running code did not cause, with their names in a message.
-_RUNTIME_CAUSES: Final = {"[garbage collection]": "Garbage collection", "[waiting for the GIL]": "Waiting for the GIL"}
 
 
 class _Release(NamedTuple):
@@ -140,7 +133,7 @@ class StallCheck:
                 active[labels] += line
         series: dict[_Release, list[Labels]] = defaultdict(list)
         for labels in times_ns.keys() & counts.keys():
-            active[_instance(labels)][-_STEPS:] += counts[labels]
+            active[instance_of(labels)][-_STEPS:] += counts[labels]
             series[self._release_of(labels)].append(labels)
         running = {self._release_of(labels) for labels, line in active.items() if line[-_GAP_STEPS:].any()}
         warm = {instance: _is_warm(line)[-_STEPS:] for instance, line in active.items()}
@@ -148,7 +141,7 @@ class StallCheck:
             lines = {labels: np.array([counts[labels], times_ns[labels]]) for labels in series[release]}
             # Stalls during start-up cause no finding. But if other stalls cause a finding, its figures include the
             # start-up stalls.
-            found = _summed(release, {labels: line * warm[_instance(labels)] for labels, line in lines.items()})
+            found = _summed(release, {labels: line * warm[instance_of(labels)] for labels, line in lines.items()})
             if found.is_recurring:
                 is_since = np.arange(_STEPS) >= found.first_step
                 yield _summed(release, {labels: line * is_since for labels, line in lines.items()})
@@ -164,12 +157,15 @@ class StallCheck:
             *[Matcher(self.release_label, "=", version)] * bool(version),
         ]
         selection = Selection((self.tenant,), tuple(matchers), STALL_TIME, since_ms + 1, self.now_ms)
-        cause, handler, site = self._cause(stalls, selection)
-        stacks = explore(_of_handler(selection, handler))
+        cause, handler, site = stall_cause(
+            lambda part: whole(self.querier.merge_by_location(part)), selection, stalls.handlers
+        )
+        stacks = explore(of_handler(selection, handler))
         count = round(stalls.count.sum())
         period = counted((self.now_ms - since_ms) // MS_PER_MINUTE, "minute")
         average = quantity(round(stalls.time_ns.sum() / count), STALL_TIME.sample_unit)
         name = f"{service} {version}".strip()
+        amount = f"The event loop of {name} stalled {count} times in {period}, for {average} on average."
         # Earlier releases may have stalled too, so the time before the first stall is not drawn as zero.
         first, counts = stalls.first_step // _CHART_STEPS, stalls.count.reshape(-1, _CHART_STEPS).sum(axis=1)
         return Finding(
@@ -178,8 +174,8 @@ class StallCheck:
             service=service,
             title=f"Event loop, in {handler.title}" if handler else "Event loop",
             change=f"{count} stalls of {average}",
-            cause=brief_site(site) or cause.strip(),
-            text=f"The event loop of {name} stalled {count} times in {period}, for {average} on average.{cause}",
+            cause=brief_site(site) or cause,
+            text=f"{amount} {cause}".strip(),
             path=endpoint(service, handler, site, since_ms, release=version) if handler else stacks,
             more=(Link("Stacks of the stalls", stacks),) if handler else (),
             since_ms=since_ms,
@@ -189,47 +185,6 @@ class StallCheck:
                 (*[None] * first, *counts[first:].tolist()),
             ),
         )
-
-    def _cause(self, stalls: _Stalls, selection: Selection) -> tuple[str, Handler | None, CallSite | None]:
-        """Return a description of what causes the stalls, and the handler and the line of the main cause.
-
-        Garbage collection and the GIL stall whichever route happens to run, so no route is blamed for such stalls.
-        """
-        profile = whole(self.querier.merge_by_location(selection))
-        total = int(profile.node_self.sum())
-        runtime = {name: own for name, own, _ in top_functions(profile) if name in _RUNTIME_CAUSES}
-        sentences = [
-            f" {_RUNTIME_CAUSES[name]} causes {_percent(own, total)} of the stalled time."
-            for name, own in runtime.items()
-            if own >= MIN_RUNTIME_STALL_FRACTION * total
-        ]
-        if 2 * sum(runtime.values()) >= total:
-            return "".join(sentences), None, None
-        site, handler, value = self._main_site(stalls, selection, profile)
-        if site is None:
-            return "".join(sentences), None, None
-        route = "" if handler is None else f" in {handler.title}"
-        cause = f" {brief_site(site)}{route} causes {_percent(value, total)} of the stalled time."
-        return "".join((cause, *sentences)), handler, site
-
-    def _main_site(
-        self, stalls: _Stalls, selection: Selection, profile: StackProfile
-    ) -> tuple[CallSite | None, Handler | None, int]:
-        """Return the source line that blocks the event loop longest, its handler, and the blocked time in nanoseconds.
-
-        A line's time is computed separately for each handler (route or task).
-        """
-        best: tuple[CallSite | None, Handler | None, int] = None, None, 0
-        for handler, time_ns in stalls.handlers.most_common(_MAX_HANDLERS):
-            if time_ns <= best[2]:
-                break
-            own = profile if handler is None else whole(self.querier.merge_by_location(_of_handler(selection, handler)))
-            for site, value in call_sites(_without_runtime(own)).most_common(1):
-                # If the handler is None, the profile covers the whole release, so the line may already have been found
-                # for a handler.
-                if value > best[2] and (handler is not None or site != best[0]):
-                    best = site, handler, value
-        return best
 
 
 def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
@@ -241,16 +196,8 @@ def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
     for labels, (_, time_ns) in series.items():
         handlers[handler_of(dict(labels), counted=())] += round(time_ns.sum())
     count, time_ns = np.sum(list(series.values()), axis=0)
-    instances = {_instance(labels) for labels, line in series.items() if line.any()}
+    instances = {instance_of(labels) for labels, line in series.items() if line.any()}
     return _Stalls(release, count, time_ns, handlers, len(instances))
-
-
-def _of_handler(selection: Selection, handler: Handler | None) -> Selection:
-    return selection if handler is None else replace(selection, matchers=(*selection.matchers, *handler.exact_matchers))
-
-
-def _instance(labels: Labels) -> Labels:
-    return tuple(pair for pair in labels if pair[0] not in CALL_LABELS)
 
 
 def _is_warm(active: F64) -> NDArray[np.bool_]:
@@ -260,13 +207,3 @@ def _is_warm(active: F64) -> NDArray[np.bool_]:
     """
     before = np.concatenate((np.zeros(_START_STEPS), np.ones(_GAP_STEPS)))
     return np.convolve(active > 0, before)[: len(active)] > 0
-
-
-def _without_runtime(profile: StackProfile) -> StackProfile:
-    """Return the profile without the stacks that end in garbage collection or in waiting for the GIL."""
-    is_runtime = np.logical_or.reduce([nodes_with_function(profile.symbols, name) for name in _RUNTIME_CAUSES])
-    return StackProfile(profile.symbols, np.where(is_runtime, 0, profile.node_self))
-
-
-def _percent(part: int, total: int) -> str:
-    return f"{100 * part / total:.0f} %"

@@ -76,8 +76,6 @@ MIN_STALLS: Final = 5
 MIN_STALLED: Final = 0.001
 #: Stalls must occur in at least this many steps, so that a single pause is no finding.
 MIN_STALL_STEPS: Final = 3
-#: Garbage collection or the GIL is mentioned only if it accounts for this fraction of the stalled time.
-MIN_RUNTIME_STALL_FRACTION: Final = 0.1
 
 #: Ages at which a release is first and last compared with its predecessor. In between, it is compared again whenever
 #: its number of profiles has doubled.

@@ -9,12 +9,23 @@ from typing import Any, Final
 from ingest.calls.kinds import CallKind
 from ingest.calls.measures import MEASURE_TABLE, Measure
 from ingest.calls.summary import CallSummary
-from ingest.profiles.calls import Handler
+from ingest.incidents.reader import IncidentReader
+from ingest.incidents.runs import previous_run, read_runs
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.labels.labels import label_value
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.releases.analysis.upgrades import Upgrade
 from ingest.releases.packages import read_upgrades
-from ingest.service_stats.endpoints import baseline_calls, baseline_handlers, breakdowns, slow_instance, total_durations
+from ingest.service_stats.baselines import BEFORE
+from ingest.service_stats.endpoints import (
+    baseline_calls,
+    baseline_handlers,
+    breakdowns,
+    run_costs,
+    slow_instance,
+    total_durations,
+)
 from ingest.service_stats.line_table import (
     NAMED_ROWS,
     LineCosts,
@@ -27,7 +38,8 @@ from ingest.service_stats.line_table import (
 from ingest.service_stats.reader import PageReader, narrowed
 from ingest.service_stats.scope import ComparedService, read_compared
 from ingest.service_stats.services import with_calls
-from ingest.service_stats.stack_costs import DESTINATION_FILE, CostKind
+from ingest.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind
+from ingest.service_stats.stalls import read_stalls
 
 Document = dict[str, Any]
 
@@ -58,7 +70,7 @@ def endpoints_document(compared: ComparedService) -> Document:
         }
         for handler in total_durations(service, compared.release)
     ]
-    return {**_sides(compared), "endpoints": endpoints}
+    return {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
 
 
 def lines_document(compared: ComparedService, title: str) -> Document:
@@ -74,12 +86,42 @@ def lines_document(compared: ComparedService, title: str) -> Document:
     outlier, rows = slow_instance(compared, sel), line_rows(now, old, has_own_code((*now, *old)))
     upgrades = read_upgrades(compared.reader.querier, compared.reader.log, before, sel) if before else ()
     return {
-        **_sides(compared),
+        **_sides(compared, before is not None),
         **_handler(handler),
         "calls": _calls(summary),
         "baseline_calls": _calls(earlier) if before else None,
         "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
         "lines": [_line(row, rows, upgrades) for row in rows],
+    }
+
+
+def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Document:
+    """Like :func:`lines_document`, for one run of a script beside another; by default beside the previous one.
+
+    Raises QueryRejectedError if a run did not end in the range.
+    """
+    reader, sel = IncidentReader(compared.reader.querier, compared.reader.log.value), compared.whole
+    runs = {run.id: run for run in read_runs(reader, sel)}
+    for wanted in filter(None, (run_id, baseline_id)):
+        if wanted not in runs:
+            raise _rejected(
+                f"No run has the id {wanted} in this time range. List the runs, or start the range earlier."
+            )
+    run = runs[run_id]
+    baseline = runs[baseline_id] if baseline_id else previous_run(reader, sel, run, list(runs.values()))
+    now, old = run_costs(compared, run), run_costs(compared, baseline) if baseline else []
+    rows = line_rows(now, old, has_own_code((*now, *old)))
+    return {
+        "service": compared.service.name,
+        "release": label_value(run.labels, compared.reader.release_label),
+        "baseline": f"the run {baseline.id}" if baseline else "",
+        "from_ms": run.start_ms,
+        "until_ms": run.end_ms,
+        **dict.fromkeys(("baseline_warning", "stalls", "outlier")),
+        **_handler(Handler(LABEL_TASK, run.script)),
+        "calls": _calls(run.summary),
+        "baseline_calls": _calls(baseline.summary) if baseline else None,
+        "lines": [_line(row, rows, ()) for row in rows],
     }
 
 
@@ -102,13 +144,21 @@ def _chosen(compared: ComparedService, title: str) -> Handler:
     return matches[0]
 
 
-def _sides(compared: ComparedService) -> Document:
+def _sides(compared: ComparedService, has_baseline_calls: bool) -> Document:
+    warning, stalls = None, read_stalls(compared)
+    if compared.baseline and not has_baseline_calls:
+        advice = "Choose another baseline."
+        if compared.baseline_name == BEFORE:
+            advice = "Start the range when the change began, with --from (`from` in MCP and the API)."
+        warning = f"Nothing is compared: there are no such calls in {compared.baseline}. {advice}"
     return {
         "service": compared.service.name,
         "release": compared.release,
         "baseline": compared.baseline,
         "from_ms": compared.whole.start_ms,
         "until_ms": compared.whole.end_ms,
+        "baseline_warning": warning,
+        "stalls": stalls and stalls._asdict() | {"cause": stalls.cause.text},
     }
 
 
@@ -138,10 +188,17 @@ def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) ->
         "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
         "queries": row.now.part(CostKind.QUERIES),
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
-        "callees": [{"name": leaf.shown.site.function, **_times(leaf)} for leaf in leaves[:_MAX_LEAVES]],
+        "callees": [_callee(leaf) for leaf in leaves[:_MAX_LEAVES]],
         "callers": callers,
         "upgrade": upgrade.title if upgrade else None,
     }
+
+
+def _callee(leaf: LineRow) -> Document:
+    count = leaf.now.part(CostKind.OUTGOING_CALLS) or leaf.now.part(CostKind.QUERIES)
+    is_operation = leaf.shown.site.file in (DESTINATION_FILE, STATEMENT_FILE)
+    figures = {"count": count if is_operation else None, "failure_rate": leaf.now.failure_rate}
+    return {"name": leaf.shown.site.function, **_times(leaf), **figures}
 
 
 def _time_ns(costs: LineCosts) -> float:

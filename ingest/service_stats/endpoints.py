@@ -8,6 +8,8 @@ from typing import Final
 from ingest.calls.kinds import CallKind
 from ingest.calls.measures import Measure, MeasureKind, measures_of
 from ingest.calls.summary import CallSummary
+from ingest.incidents.runs import ScriptRun
+from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.calls import LABEL_METHOD, Handler
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
@@ -16,6 +18,7 @@ from ingest.service_stats.outliers import Outlier, read_outlier
 from ingest.service_stats.reader import narrowed
 from ingest.service_stats.scope import ComparedService
 from ingest.service_stats.services import ServiceSummary, with_calls
+from ingest.service_stats.stack_costs import StackCost
 
 #: An endpoint's other measures come from its stacks.
 ENDPOINT_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.DELAY)
@@ -72,6 +75,12 @@ def breakdowns(
         lambda: read_breakdown(reader, sel, summary),
         lambda: read_breakdown(reader, before, earlier) if before else CallBreakdown(0, []),
     )
+
+
+def run_costs(compared: ComparedService, run: ScriptRun) -> list[StackCost]:
+    """Split the duration of a script's run."""
+    has_outgoing = OUTGOING_CALLS in compared.service.types.every
+    return read_breakdown(compared.reader, run.selection(compared.whole), run.summary, has_outgoing).costs
 
 
 def slow_instance(compared: ComparedService, sel: Selection) -> Outlier | None:

@@ -105,6 +105,12 @@ class LineCosts:
         """The CPU time."""
         return self.part(CostKind.CPU)
 
+    @property
+    def failure_rate(self) -> float | None:
+        """The fraction of the outgoing calls that failed, or None without such calls."""
+        calls = self.part(CostKind.OUTGOING_CALLS)
+        return self.part(CostKind.OUTGOING_ERRORS) / calls if calls else None
+
     @cached_property
     def main_kind(self) -> CostKind:
         """The kind with the largest sum."""

@@ -57,6 +57,7 @@ def run_lines(document: _Document) -> Iterator[str]:
             f"CPU {_duration(run['cpu_ns'])}",
             f"queries {run['queries'] or '-'}",
             f"peak memory {_size(run['peak_bytes'])}",
+            f"id {run['id']}",
         )
         yield f"{_time(run['start_ms'])} {run['service']} {run['script']}: {'; '.join(figures)}"
 

@@ -36,7 +36,7 @@ def finding_lines(document: _Document, service: str) -> Iterator[str]:
 
 def endpoint_lines(document: _Document) -> Iterator[str]:
     """Yield the lines of a response of ``/api/v1/endpoints``."""
-    yield _heading(document)
+    yield from _heading(document)
     for endpoint in document["endpoints"]:
         kind = f" ({endpoint['kind'].replace('_', ' ')})" if endpoint["kind"] else ""
         yield f"{endpoint['title']}{kind}: {_figures(endpoint['calls'], endpoint['baseline_calls'])}"
@@ -46,7 +46,7 @@ def endpoint_lines(document: _Document) -> Iterator[str]:
 
 def line_table_lines(document: _Document) -> Iterator[str]:
     """Yield the lines of a response of ``/api/v1/lines``."""
-    yield _heading(document)
+    yield from _heading(document)
     yield f"{document['title']}: {_figures(document['calls'], document['baseline_calls'])}"
     if outlier := document["outlier"]:
         means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
@@ -55,22 +55,56 @@ def line_table_lines(document: _Document) -> Iterator[str]:
     for line in document["lines"]:
         position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
         parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
-        parts += [f"{line['queries']:.3g} queries"] if line["queries"] else []
+        parts += [_operations(line["queries"], "query", "queries")] if line["queries"] else []
         if outgoing := line["outgoing_calls"]:
-            parts.append(f"{outgoing:.3g} outgoing call{'s' * (outgoing != 1)}")
+            parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
         yield f"  {_compared(line, has_baseline)} {line['function']}{position}{': ' * bool(parts)}{', '.join(parts)}"
         yield from [f"      | {line['text']}"] if line["text"] else []
         yield from [f"      grew in the upgrade {line['upgrade']}"] if line["upgrade"] else []
         for prefix, neighbors in (("", line["callees"]), ("called from ", line["callers"])):
             for neighbor in neighbors:
-                if max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns:
-                    yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}"
+                # Calls that fail at once take no time, but matter.
+                if (
+                    neighbor.get("failure_rate")
+                    or max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns
+                ):
+                    yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}{_usage(neighbor)}"
 
 
-def _heading(document: _Document) -> str:
+def stall_sentences(stalls: int, mean_ns: float, fraction: float, cause: str) -> tuple[str, str, str]:
+    """Return how much an event loop stalled, the cause, and the effect on other calls."""
+    amount = f"{stalls} times for {_duration(mean_ns)} on average, up to {_percent(fraction)} of a process's time"
+    effect = "Other calls on that loop wait meanwhile, at their own await or before they are counted."
+    return f"The event loop stalled {amount}.", cause, effect
+
+
+def _heading(document: _Document) -> Iterator[str]:
     subject = " ".join(filter(None, (document["service"], document["release"])))
     against = f", against {document['baseline']}" if document["baseline"] else ""
-    return f"{subject}, {_time(document['from_ms'])} to {_time(document['until_ms'])}{against}"
+    yield f"{subject}, {_time(document['from_ms'])} to {_time(document['until_ms'])}{against}"
+    if warning := document["baseline_warning"]:
+        yield warning
+    if stalls := document["stalls"]:
+        yield " ".join(filter(None, stall_sentences(*map(stalls.get, ("stalls", "mean_ns", "fraction", "cause")))))
+
+
+def _usage(callee: _Document) -> str:
+    """Return how often a statement or destination is used per call, and how often that fails."""
+    count, rate = callee.get("count"), callee.get("failure_rate")
+    failed = f", {_percent(rate)} of them failed" if rate else ""
+    return f": {_operations(count, 'time', 'times')} per call{failed}" if count else ""
+
+
+def _operations(count: float, singular: str, plural: str) -> str:
+    return f"{_number(count)} {singular if _number(count) == '1' else plural}"
+
+
+def _number(mean: float) -> str:
+    return f"{mean:.3g}" if mean < 100 else f"{mean:.0f}"
+
+
+def _percent(fraction: float) -> str:
+    return share(round(fraction * 10**9), 10**9)
 
 
 def _figures(calls: _Document, baseline: _Document | None) -> str:
@@ -80,8 +114,8 @@ def _figures(calls: _Document, baseline: _Document | None) -> str:
             "calls": str(round(side["count"])),
             "mean": _duration(side["duration_ns"]),
             "p95": _duration(side["p95_ns"]),
-            "failed": _UNKNOWN if rate is None else share(round(rate * 10**9), 10**9),
-            "queries": _UNKNOWN if queries is None else f"{queries:.3g}" if queries < 1000 else f"{queries:.0f}",
+            "failed": _UNKNOWN if rate is None else _percent(rate),
+            "queries": _UNKNOWN if queries is None else _number(queries),
         }
 
     now, before = texts(calls), texts(baseline) if baseline else {}

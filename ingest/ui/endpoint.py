@@ -29,7 +29,7 @@ from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.ui.charts import histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.incidents import running_panel
+from ingest.ui.incidents import running_panel, stall_notice
 from ingest.ui.line_table import LineTable, excerpt
 from ingest.ui.service_scope import ServiceScope
 
@@ -85,6 +85,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
             for name, title in _FIGURES.items()
             if name not in _SHOWN_IF_KNOWN or figures[name] != UNKNOWN
         ],
+        "stalls": stall_notice(scope),
         "p99": figures["p99"],
         "histogram": histogram_chart(stats.histogram, earlier.histogram) if stats.histogram.calls else None,
         "uncovered": shown_number(stats.calls - stats.histogram.calls) if stats.calls > stats.histogram.calls else "",

@@ -7,10 +7,13 @@ from typing import Any, Final
 from ingest.incidents.deaths import Death, read_death_report, read_deaths, read_last_stack
 from ingest.incidents.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.incidents.stacks import CodeStack
+from ingest.profiles.call_types import STALL_TIME
 from ingest.profiles.calls import Handler
 from ingest.profiles.incidents import DEATHS, RUNNING_CALLS
 from ingest.profiles.processes import process_title
 from ingest.service_stats.reader import narrowed
+from ingest.service_stats.stalls import read_stalls
+from ingest.text.service_lines import stall_sentences
 from ingest.text.units import elapsed
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration
 from ingest.ui.service_scope import ServiceScope
@@ -22,6 +25,17 @@ _MIN_LOCATED_SECONDS: Final = 1
 _OLD_SECONDS, _SNAPSHOTS_IF_OLD = 10, 3
 #: How many deaths the overview lists with their lines, and how many their own tab lists.
 _MAX_RECENT_DEATHS, _MAX_DEATHS = 3, 50
+
+
+def stall_notice(scope: ServiceScope) -> dict[str, str] | None:
+    """Describe the event-loop stalls of a service, if they are notable, with a link to their cause."""
+    if (summary := read_stalls(scope)) is None:
+        return None
+    text, handler, site = summary.cause
+    amount, cause, effect = stall_sentences(summary.stalls, summary.mean_ns, summary.fraction, text)
+    line = f"{site.file}:{site.line}" if site else ""
+    address = scope.endpoint(handler, line=line) if handler else scope.explore(scope.now, STALL_TIME)
+    return {"amount": amount, "cause": cause, "effect": effect, "address": address}
 
 
 def running_panel(scope: ServiceScope, handler: Handler | None = None) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from ingest.service_stats.line_table import (
     time_parts,
 )
 from ingest.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
-from ingest.ui.figures import shown_number, sign_of
+from ingest.ui.figures import shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
@@ -146,7 +146,7 @@ class LineTable:
                 | {
                     "count": shown_number(leaf.now.part(counted)),
                     "earlier_count": shown_number(leaf.before.part(counted)) if is_known or leaf.before.costs else "",
-                    "errors": shown_number(errors) if (errors := leaf.now.part(CostKind.OUTGOING_ERRORS)) else "",
+                    "errors": shown_share(rate) if (rate := leaf.now.failure_rate) else "",
                 }
                 for leaf in named[:_MAX_LEAVES]
             ],

@@ -1,4 +1,4 @@
-"""The service page's tab for scripts: their runs, and the line table of one run beside the previous run."""
+"""The service page's tab for scripts: their runs, and the line table of one run beside another."""
 
 from __future__ import annotations
 
@@ -6,11 +6,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from ingest.incidents.runs import ScriptRun, previous_run, read_failure_stack, read_runs
-from ingest.profiles.call_types import BACKLOG_WALL, OUTGOING_CALLS
+from ingest.profiles.call_types import BACKLOG_WALL
 from ingest.profiles.incidents import RUNS
 from ingest.profiles.processes import host_of
-from ingest.service_stats.line_queries import read_breakdown
-from ingest.service_stats.stack_costs import StackCost
+from ingest.service_stats.endpoints import run_costs
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable
 from ingest.ui.service_scope import ServiceScope
@@ -26,34 +25,43 @@ def is_between_runs(scope: ServiceScope) -> bool:
 
 
 def runs_tab(scope: ServiceScope) -> dict[str, Any]:
-    """Show the run in the URL, or else the latest."""
+    """Show the run in the URL, or else the latest, beside the baseline in the URL, or else the previous run."""
     reader, sel = scope.page.incidents, scope.whole
     if not (runs := read_runs(reader, sel)):
         return {}
-    chosen = next((run for run in runs if run.id == scope.page.given.get("run")), runs[0])
-    previous = previous_run(reader, sel, chosen, runs)
-    row, earlier = _row(scope, chosen), _row(scope, previous) if previous else {}
-    table = LineTable(
-        scope, chosen.selection(sel), BACKLOG_WALL, shown_duration, ("This run", "Previous"), is_per_call=True
-    )
+    by_id, given = {run.id: run for run in runs}, scope.page.given
+    chosen = by_id.get(given.get("run", ""), runs[0])
+    picked = by_id.get(given.get("base_run", ""))
+    if picked is None and "base_run" in given:
+        scope.page.notices.append("The baseline run is not in this time range. The previous run is shown instead.")
+    picked = None if picked is chosen else picked
+    baseline = picked or previous_run(reader, sel, chosen, runs)
+    row, earlier = _row(scope, chosen), _row(scope, baseline) if baseline else {}
+    titles = "This run", "Baseline" if picked else "Previous"
+    table = LineTable(scope, chosen.selection(sel), BACKLOG_WALL, shown_duration, titles, is_per_call=True)
     # Old failures stay reachable, however often the script has run since.
     failed = [run for run in runs if run.failure]
-    listed = sorted({*runs[:_MAX_RUNS], *failed[:_MAX_RUNS], chosen}, key=lambda run: -run.end_ms)
+    listed = sorted({*runs[:_MAX_RUNS], *failed[:_MAX_RUNS], chosen, picked or chosen}, key=lambda run: -run.end_ms)
     return {
         "run": row,
-        "previous": earlier,
+        "base_run": earlier,
+        "is_picked": picked is not None,
+        "releases": [],  # the runs of all releases are listed
         "figures": [(name, title, row[name], earlier.get(name)) for name, title in _FIGURES.items()],
         "failure_stack": read_failure_stack(reader, sel, chosen),
-        "table": table.of(_costs(scope, chosen), _costs(scope, previous) if previous else []),
-        "runs": [_row(scope, run) | {"is_chosen": run is chosen} for run in listed],
+        "table": table.of(run_costs(scope, chosen), run_costs(scope, baseline) if baseline else []),
+        "runs": [
+            _row(scope, run)
+            | {
+                "is_chosen": run is chosen,
+                "is_baseline": run == baseline,
+                "compare_address": scope.link(tab="runs", run=chosen.id, base_run=run.id),
+            }
+            for run in listed
+        ],
         "run_count": len(runs),
         "failed_count": len(failed),
     }
-
-
-def _costs(scope: ServiceScope, run: ScriptRun) -> list[StackCost]:
-    has_outgoing = OUTGOING_CALLS in scope.service.types.every
-    return read_breakdown(scope.page.reader, run.selection(scope.whole), run.summary, has_outgoing).costs
 
 
 def _row(scope: ServiceScope, run: ScriptRun) -> dict[str, Any]:
@@ -69,5 +77,5 @@ def _row(scope: ServiceScope, run: ScriptRun) -> dict[str, Any]:
         # A run whose database driver is not instrumented has no queries either.
         "queries": shown_number(run.queries or None),
         "peak": shown_bytes(run.peak_bytes or None),
-        "address": scope.link(tab="runs", run=run.id),
+        "address": scope.link(tab="runs", run=run.id, base_run=scope.page.given.get("base_run")),
     }

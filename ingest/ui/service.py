@@ -27,7 +27,7 @@ from ingest.ui.charts import shown_time
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.incidents import deaths_tab, recent_deaths, running_panel
+from ingest.ui.incidents import deaths_tab, recent_deaths, running_panel, stall_notice
 from ingest.ui.line_table import LineTable
 from ingest.ui.memory_extremes import limit_panel, peak_panel
 from ingest.ui.releases import releases_tab
@@ -39,6 +39,8 @@ from ingest.ui.service_scope import ServiceScope
 _WARM_UP: Final = 0.2
 #: The measure that the alert form proposes, by tab.
 _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
+#: The other tabs ignore the baseline, so they do not offer one.
+_COMPARING_TABS: Final = ("overview", "releases", "queries")
 
 
 @require_safe
@@ -69,6 +71,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     alert = _ALERTS.get(tab, "duration" if CALL_DURATION in types.every else "cpu")
     return {
         **scope.context(),
+        **({} if tab in _COMPARING_TABS else {"baselines": []}),
         "tab": tab,
         "tabs": [
             *((name, scope.link(tab=name)) for name in tabs),
@@ -92,6 +95,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     context = {
         "charts": charts,
         "running": running,
+        "stalls": stall_notice(scope),
         "deaths": recent_deaths(scope),
         "is_script": is_script,
         "has_calls": bool(stats.calls),

@@ -74,7 +74,7 @@ def test_which_downstream_service_slowed_down_and_for_which_host(home, incident,
     picture(home, "questions-downstream")
     row, output = open_row(home), ask("lines", "endpoint_lines", "shop", base="before", **slowdown)
     expect(row.locator(".statement code").first).to_have_text(incident.payments)
-    now, before = re.search(r"× in (.+) was \S+× in (.+)", row.locator(".statement").first.inner_text()).groups()
+    now, before = re.search(r"call in (.+) was \S+× in (.+)", row.locator(".statement").first.inner_text()).groups()
     assert f"{now} (was {before}) {incident.payments}" in output
     assert USUAL_SECONDS <= seconds(before) < seconds(now)
     expect(row.locator(".callee:not(.dim)").first).to_contain_text(position('return ask("PAYMENTS")'))

@@ -14,7 +14,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.service_stats.activity import aligned
-from ingest.service_stats.documents import endpoints_document, lines_document, read_service
+from ingest.service_stats.documents import endpoints_document, lines_document, read_service, run_document
 from ingest.service_stats.scope import ComparedService
 from ingest.text.service_lines import endpoint_lines, finding_lines, line_table_lines
 from ingest.wiring.calls import get_page_reader
@@ -45,6 +45,7 @@ class EndpointLines(ListEndpoints, kw_only=True):
     """The arguments of ``endpoint_lines``."""
 
     endpoint: Annotated[str, Meta(description="Such as `GET /orders`. Default: the largest total duration.")] = ""
+    run: Annotated[str, Meta(description="An id from script_runs. `base` is then an id too.")] = ""
 
 
 def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
@@ -56,7 +57,7 @@ def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
 
 def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:
     """Return a line for each route and task."""
-    compared = _compared(caller, args)
+    compared = _compared(caller, args, args.base)
     document = endpoints_document(compared)
     complete(compared.reader.log.result(None))
     return _text(_link(caller, "service", compared), endpoint_lines(document))
@@ -64,13 +65,18 @@ def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:
 
 def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
     """Return the table of lines."""
-    compared = _compared(caller, args)
-    document = lines_document(compared, args.endpoint)
+    compared = _compared(caller, args, "" if args.run else args.base)
+    if args.run:
+        document = run_document(compared, args.run, args.base)
+        link = _link(caller, "service", compared, tab="runs", run=args.run, base_run=args.base)
+    else:
+        document = lines_document(compared, args.endpoint)
+        link = _link(caller, "endpoint", compared, **document["labels"])
     complete(compared.reader.log.result(None))
-    return _text(_link(caller, "endpoint", compared, **document["labels"]), line_table_lines(document))
+    return _text(link, line_table_lines(document))
 
 
-def _compared(caller: Caller, args: ListEndpoints) -> ComparedService:
+def _compared(caller: Caller, args: ListEndpoints, base: str) -> ComparedService:
     reader, matchers = get_page_reader(caller.tenants), matchers_of(args.service)
     named = {matcher.name: matcher for matcher in matchers if matcher.op == "="}
     if LABEL_SERVICE_NAME not in named:
@@ -79,7 +85,7 @@ def _compared(caller: Caller, args: ListEndpoints) -> ComparedService:
     service, release = named[LABEL_SERVICE_NAME], named.get(reader.release_label)
     others = tuple(matcher for matcher in matchers if matcher not in (service, release))
     sel = aligned(Selection(caller.tenants, others, None, *range_ms(args.start, args.until, caller.now_ns)))
-    return read_service(reader, sel, service.value, release.value if release else "", args.base)
+    return read_service(reader, sel, service.value, release.value if release else "", base)
 
 
 def _link(caller: Caller, page: str, compared: ComparedService, **labels: str) -> str:

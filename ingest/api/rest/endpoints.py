@@ -15,7 +15,7 @@ from ingest.api.rest.measures import mean_fields
 from ingest.api.rest.view import ApiView
 from ingest.querier.types import Selection
 from ingest.service_stats.activity import aligned
-from ingest.service_stats.documents import Document, endpoints_document, lines_document, read_service
+from ingest.service_stats.documents import Document, endpoints_document, lines_document, read_service, run_document
 from ingest.service_stats.scope import ComparedService
 from ingest.wiring.calls import get_page_reader
 
@@ -39,6 +39,11 @@ class LinesQuery(EndpointsQuery):
 
     endpoint = serializers.CharField(
         default="", allow_blank=True, help_text="Its title or name. Default: the one with the largest total duration."
+    )
+    run = serializers.CharField(
+        default="",
+        allow_blank=True,
+        help_text="The id of a script's run, in place of an endpoint. `baseline` is then such an id too.",
     )
 
 
@@ -68,6 +73,15 @@ class ListedEndpointResponse(ComparedEndpointResponse):
     kind = serializers.CharField(allow_blank=True, help_text="`stream`, `health_check`, `run` or empty.")
 
 
+class StallsResponse(serializers.Serializer):
+    """Event-loop stalls that took a notable share of the time."""
+
+    stalls = serializers.IntegerField()
+    mean_ns = serializers.FloatField()
+    fraction = serializers.FloatField(help_text="Of the time, for the process that stalled longest.")
+    cause = serializers.CharField(allow_blank=True)
+
+
 class ComparedServiceResponse(shapes.QueryResponse):
     """What is compared."""
 
@@ -76,6 +90,8 @@ class ComparedServiceResponse(shapes.QueryResponse):
     baseline = serializers.CharField(allow_blank=True, help_text="Its title. Empty if there is none.")
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
+    baseline_warning = serializers.CharField(allow_null=True, help_text="Set if the baseline has no calls to compare.")
+    stalls = StallsResponse(allow_null=True)
 
 
 class EndpointsResponse(ComparedServiceResponse):
@@ -92,9 +108,16 @@ class NamedTimeResponse(serializers.Serializer):
 
 
 class ComparedTimeResponse(NamedTimeResponse):
-    """A function, SQL statement or destination below a line, or a caller above it."""
+    """A time beside that of the baseline."""
 
     baseline_ns = serializers.FloatField(allow_null=True)
+
+
+class LineCalleeResponse(ComparedTimeResponse):
+    """A function, SQL statement or destination below a line."""
+
+    count = serializers.FloatField(allow_null=True, help_text="Per call. Null for a function.")
+    failure_rate = serializers.FloatField(allow_null=True, help_text="Of the calls to a destination.")
 
 
 class EndpointLineResponse(serializers.Serializer):
@@ -109,7 +132,7 @@ class EndpointLineResponse(serializers.Serializer):
     queries = serializers.FloatField()
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
-    callees = ComparedTimeResponse(many=True)
+    callees = LineCalleeResponse(many=True)
     callers = ComparedTimeResponse(many=True, help_text="Empty unless the line has several callers.")
     upgrade = serializers.CharField(allow_null=True, help_text="The changed package that contains the line's growth.")
 
@@ -157,4 +180,8 @@ class LinesView(_ServiceView):
     def get(self, request: Request) -> HttpResponse:
         """Split the mean duration of a route or task by line of application code, beside a baseline."""
         query = self.read_query(LinesQuery)
+        if run := query["run"]:
+            return self.respond(
+                query | {"baseline": ""}, lambda compared: run_document(compared, run, query["baseline"])
+            )
         return self.respond(query, lambda compared: lines_document(compared, query["endpoint"]))

@@ -92,4 +92,7 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         assert "This baseline is not available" in page("/endpoint", **ORDER, baseline="@others")
         [_, endpoint] = endpoint_lines(api("endpoints", baseline="before"))
         assert endpoint.startswith(f"POST /order: calls {len(others + slow)} (was {len(before)}), mean ")
+        whole = {"baseline": "before", "from": START_MS + 1000 * DAY_S}
+        for lines in (endpoint_lines(api("endpoints", **whole)), line_table_lines(api("lines", **whole))):
+            assert re.search("no such calls in the time before. Start the range .* --from", list(lines)[1])
         assert api("lines")["outlier"]["value"] == HOST

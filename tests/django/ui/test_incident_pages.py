@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from html import unescape
 from pathlib import Path
 from typing import Any
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
@@ -53,8 +54,8 @@ class Site:
     def api(self, resource: str) -> Any:
         return json.loads(self._deployment.get(f"/api/v1/{resource}", {"from": END_MS - 3_600_000, "until": END_MS}))
 
-    def tool(self, name: str) -> list[str]:
-        result = Tools(Caller((DEFAULT_TENANT,), False, "", END_MS * 10**6), "").call(name, {})
+    def tool(self, name: str, **arguments: str) -> list[str]:
+        result = Tools(Caller((DEFAULT_TENANT,), False, "", END_MS * 10**6), "").call(name, arguments)
         return result["content"][0]["text"].splitlines()
 
 
@@ -122,6 +123,23 @@ def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path)
         document = site.api("deaths")
         assert site.tool("process_deaths") == list(death_lines(document))
     assert [(entry["id"] == older, entry["running_calls"]) for entry in document["deaths"]] == [(False, 1), (True, 3)]
+
+
+def test_any_run_can_be_the_baseline_of_a_run(tmp_path: Path) -> None:
+    script = process(0, "nightly").run(-1800, 10, 2).run(-1200, 39, 5).run(-600, 40, 6)
+    with site_with(tmp_path, script) as site:
+        default = site.page("/service", service="nightly")
+        assert 'id="baseline"' not in default
+        [link] = re.findall(r'href="([^"]+)">Use as baseline', default)
+        page = site.page("/service", **dict(parse_qsl(urlsplit(unescape(link)).query)))
+        assert "10 s in the baseline" in section(page, "run")
+        assert line_rows(page)[0] == "<module> job.py:7 waiting 34 s Baseline: 8 s +26 s"
+        assert "The baseline run is not in" in site.page("/service", service="nightly", base_run="1-0")
+        last, _, first = re.findall(r"; id (\S+)", "\n".join(site.tool("script_runs")))
+        assert "6 s (was 5 s) <module> (job.py:3)" in str(site.tool("endpoint_lines", service="nightly", run=last))
+        lines = site.tool("endpoint_lines", service="nightly", run=last, base=first)
+        assert "34 s (was 8 s) <module> (job.py:7)" in str(lines)
+        assert "No run has the id 1-0" in site.tool("endpoint_lines", service="nightly", run="1-0")[0]
 
 
 def test_the_page_of_a_script_shows_its_last_run_beside_that_of_the_night_before(tmp_path: Path) -> None:

@@ -7,12 +7,14 @@ import math
 import re
 from collections.abc import Callable, Iterator, Sequence
 from html import unescape
+from itertools import product
 from pathlib import Path
 
 import pytest
 from django.test import Client
 
 from ingest.profiles.stacks.columns import Labels
+from ingest.text.service_lines import endpoint_lines, line_table_lines
 from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.support.model.deployment import INGESTERS
@@ -30,6 +32,7 @@ BOOKS = {"service": "shop", "route": ROUTE, "method": "GET"}
 SERVER = ("handle", "/env/site-packages/server.py", 1)
 EXECUTE = ("CursorWrapper._execute", "/env/site-packages/django/db/backends/utils.py", 100)
 RECEIVE = ("readinto", "/usr/lib/python3.11/socket.py", 700)
+TIMES = {"from": START_MS, "until": END_MS}
 NS, COUNT = "nanoseconds", "count"
 TYPES = {
     "calls": (("calls", COUNT), ("duration", NS)),
@@ -38,6 +41,7 @@ TYPES = {
     "call_samples": (("wall", NS), ("cpu", NS), ("calls", COUNT)),
     "sql": (("queries", COUNT), ("duration", NS)),
     "outgoing": (("requests", COUNT), ("duration", NS), ("errors", COUNT)),
+    "stalls": (("stall", NS), ("stalls", COUNT)),
     "call_queue": (("queued", COUNT), ("wait", NS)),
     "process_cpu": (("cpu", NS),),
     "wall": (("wall", NS),),
@@ -148,7 +152,7 @@ def test_the_lines_add_up_to_the_mean_duration_beside_the_same_lines_of_the_prev
             "Framework and libraries CPU 5 ms 1.4: 5 ms",
             "Not sampled unknown 5 ms 1.4: \N{EN DASH} +5 ms",
         ]
-    assert f"{STATEMENT} 25\N{MULTIPLICATION SIGN} in 60 ms" in open_row(html)
+    assert f"{STATEMENT} 25\N{MULTIPLICATION SIGN} per call in 60 ms" in open_row(html)
     assert "phlare run --source" in open_row(html)
     assert "SQL time includes another 15 ms of CPU time" in html
     assert "views.py:14" in open_row(page("/endpoint", **BOOKS, line="/app/views.py:14"))
@@ -164,6 +168,36 @@ def test_the_slowest_and_the_failed_calls_have_their_own_lines(page: GetPage) ->
     failed = page("/endpoint", **BOOKS, show="failed")
     assert open_row(failed).startswith(f"{ERROR} views.py:14 in books 90 calls 10.0 %")
     assert "None of these calls was recorded with its stacks" in failed
+
+
+def test_notable_stalls_are_named_beside_their_victims(tmp_path: Path) -> None:
+    calls: Stacks = {name: NEW[name] for name in ("calls", "process_cpu", "wall")}
+    profiles = []
+    for minute in range(40, 60):
+        for (service, stalled_ms), (process, part) in product((("shop", 3000), ("calm", 250)), (("1", 2), ("2", 1))):
+            stalls: Stacks = {"stalls": [(own(30, RECEIVE), (part * stalled_ms * MS, 5))]}
+            profiles += uploads(calls, minute, {"route": ROUTE, "method": "GET"}, service_name=service, process=process)
+            profiles += uploads(
+                stalls, minute, {"route": "/<i>slots", "method": "GET"}, service_name=service, process=process
+            )
+    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+        push(deployment, profiles)
+
+        def get(path: str, **parameters: str) -> str:
+            return deployment.get(path, {**TIMES, **BOOKS, **parameters}).decode()
+
+        notice = (
+            "The event loop stalled 200 times for 900 ms on average, up to 10.0 % of a process's time. "
+            "books (views.py:30) in GET /<i>slots causes 100 % of the stalled time. "
+            "Other calls on that loop wait meanwhile, at their own await or before they are counted."
+        )
+        for html in (get("/service"), get("/endpoint"), get("/endpoint", show="slow")):
+            assert notice in text_of(html)
+            assert "<i>" not in html
+            assert re.search(r'id="stalls">[^<]+<a href="/endpoint[^"]+slots[^"]+line=[^"]+views.py%3A30"', html)
+        assert notice in endpoint_lines(json.loads(get("/api/v1/endpoints")))
+        assert notice in line_table_lines(json.loads(get("/api/v1/lines")))
+        assert "stalled" not in get("/service", service="calm")
 
 
 def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_for_an_old_profiler(
@@ -192,13 +226,16 @@ def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_fo
             deployment.get(path, {"from": START_MS, "until": END_MS, **BOOKS, **more}).decode()
             for path, more in (("/endpoint", {}), ("/service", {}), ("/endpoint", {"service": "plain"}))
         )
+        lines = list(line_table_lines(json.loads(deployment.get("/api/v1/lines", {**TIMES, "service": "shop"}))))
 
     assert figures(html).items() >= {"mean": "120 ms", "queue": "2 s", "outgoing": "12"}.items()
     assert "Outgoing calls 12 \N{EN DASH} in 1.4" in text_of(html)
     assert figures(service, f"GET {ROUTE}").items() >= {"queue": "2 s", "outgoing": "12"}.items()
     assert "views.py:14 N+1: 12 outgoing calls waiting for outgoing calls 90 ms" in line_rows(html)[0]
     assert "views.py:16 1 query SQL 20 ms CPU 10 ms 30 ms" in line_rows(html)[1]
-    assert f"{destination[0]} 12\N{MULTIPLICATION SIGN} in 150 ms, 0.5 failed" in open_row(html)
+    assert f"{destination[0]} 12\N{MULTIPLICATION SIGN} per call in 150 ms, 4.2 % of them failed" in open_row(html)
+    assert f"      150 ms (was \N{EN DASH}) {destination[0]}: 12 times per call, 4.2 % of them failed" in lines
+    assert any(line.endswith("SQL 20 ms, CPU 10 ms, 1 query") for line in lines)
     assert destination[0] not in html
     assert (figures(plain)["queries"], "queue" in figures(plain)) == ("\N{EN DASH}", False)
 
