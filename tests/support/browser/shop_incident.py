@@ -16,9 +16,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+from urllib.error import HTTPError
+from urllib.parse import urlencode
 
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.cluster.launcher import clean_environment
@@ -136,9 +139,24 @@ def cause_incident(url: str, folder: Path) -> Iterator[Incident]:
         delays["/web-2"], start_ms = SLOW_SECONDS, time.time_ns() // 10**6
         list(pool.map(lambda port: _load(port, "/order", _SLOW_PHASE_SECONDS), ports))
         end_ms = time.time_ns() // 10**6
+        # Until a later upload has arrived, the figures of the range can change between two queries.
+        for host, port in zip(("web-1", "web-2"), ports, strict=True):
+            wait_for(partial(_has_later_calls, url, host, port, end_ms), 120, f"{host} uploads later calls")
         for other in others:
             other.result()
         yield Incident(start_ms, end_ms, f"127.0.0.1:{payments}")
+
+
+def _has_later_calls(url: str, host: str, port: int, end_ms: int) -> bool:
+    """Send one more order, and return whether the server has any of the host's orders from after ``end_ms``."""
+    _get(port, "/order")
+    query = urlencode({"service": "shop", "query": f'{{host="{host}"}}', "from": end_ms + 1, "until": end_ms + 600_000})
+    try:
+        with urllib.request.urlopen(f"{url}/api/v1/endpoints?{query}", timeout=60) as response:
+            return b"GET /order" in response.read()
+    except HTTPError as error:  # no profiles yet
+        error.close()
+        return False
 
 
 def _run_nightly(url: str, folder: Path) -> None:
