@@ -117,9 +117,11 @@ def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> dict[str, Any]:
     reader = scope.page.reader
-    now, old = breakdowns(scope, sel, stats, before, earlier)
+    (now, old), upgrades = reader.querier.both(
+        lambda: breakdowns(scope, sel, stats, before, earlier),
+        lambda: read_upgrades(reader.querier, reader.log, before, sel) if before else (),
+    )
     titles = scope.subject or "Per call", scope.baseline
-    upgrades = read_upgrades(reader.querier, reader.log, before, sel) if before else ()
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, upgrades=upgrades)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
@@ -130,13 +132,16 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
     least_ns = stats.histogram.quantile(0.99) or 0 if outcome == "slow" else 0
     exemplars = narrowed(sel, Matcher("outcome", "=", outcome))
     most_calls = math.ceil(stats.histogram.calls / 100) if outcome == "slow" else None
-    found = read_exemplars(scope.page.reader, exemplars, least_ns, most_calls)
-    if not found.calls:
+    reader = scope.page.reader
+    recorded, every = reader.querier.both(
+        lambda: read_exemplars(reader, exemplars, least_ns, most_calls), lambda: read_breakdown(reader, sel, stats)
+    )
+    if not recorded.calls:
         return {}
     table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, (_VIEWS[outcome], _VIEWS[""]), is_per_call=True)
     return {
-        "table": table.of(found.costs, read_breakdown(scope.page.reader, sel, stats).costs),
-        "table_calls": found.calls,
+        "table": table.of(recorded.costs, every.costs),
+        "table_calls": recorded.calls,
         "exemplars_address": scope.explore(exemplars, SAMPLED_WALL, chart="spans"),
     }
 
