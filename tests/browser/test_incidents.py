@@ -27,7 +27,7 @@ def simulated() -> list[SimulatedProcess]:
         SimulatedProcess((("host", "web-1"), ("process", number), ("service_name", service)), now_ms, 30)
         for service, number in (("shop", "0"), ("shop", "1"), ("nightly", "0"))
     )
-    hung = [Call(-300, stack=at_line(31, "refund")), *(Call(start) for start in (-280, -200, -150))]
+    hung = [Call(-300, stack=at_line(31, "refund")), *(Call(start) for start in (-280, -260, -240))]
     worker.serve(-1800, AHEAD, [*steady(-1800, -300), *hung, Call(-40, labels=(("task", "send_mail"),))])
     for second in range(-1800, AHEAD, 30):
         worker.report_cgroup(second, 1300 + 40 * second / 60, 2048)
