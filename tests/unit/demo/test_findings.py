@@ -60,7 +60,7 @@ def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) 
     querier = demo_hour(now_ms, PAYMENTS).querier()
     comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
 
-    rises = RiseCheck(querier, comparer, CallKinds(""), TENANT, "version", "payments", now_ms).rises(())
+    rises = RiseCheck(querier, comparer, CallKinds(""), TENANT, "version", "payments", now_ms).rises((), has_runs=False)
 
     [finding] = rise_findings("payments", rises)
     assert finding.title == "POST /payments"
