@@ -54,7 +54,8 @@ def duration_rise(calls: F64, duration_ns: F64) -> ChangePoint | None:
     is_large &= point.after >= max(MIN_DURATION_RISE_FACTOR * usual_mean, point.before + MIN_DURATION_RISE_NS)
     is_high = later >= (usual + level) / 2
     is_lasting = is_high[-1] and is_high.mean() >= MIN_RISE_STEP_FRACTION
-    return point if is_large and is_lasting and calls[point.step :].sum() >= MIN_RISE_CALLS else None
+    has_calls = min(calls[: point.step].sum(), calls[point.step :].sum()) >= MIN_RISE_CALLS
+    return point if is_large and is_lasting and has_calls else None
 
 
 def failure_rise(calls: F64, failures: F64) -> ChangePoint | None:

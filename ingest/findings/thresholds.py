@@ -102,7 +102,7 @@ MIN_DURATION_RISE_FACTOR: Final = 1.6
 MIN_DURATION_RISE_NS: Final = 20e6
 #: The same in standard errors. Hundreds of handlers are tested every minute, and adjacent minutes are correlated.
 MIN_RISE_ERRORS: Final = 6.0
-#: This fraction of the steps since the start must be high, and they must have this many calls.
+#: This fraction of the steps since the start must be high. They and the baseline each need this many calls.
 MIN_RISE_STEP_FRACTION: Final = 0.9
 MIN_RISE_CALLS: Final = 20
 #: The smallest rise of a failure rate, as a fraction of all calls and as a factor, and its probability by chance.
