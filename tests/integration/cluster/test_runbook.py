@@ -203,7 +203,8 @@ def merges_fail(scene: Scene, alert: Watched) -> None:
     alert.fires()
     assert block.name in alert.type(1)
     moved.rename(block / "profiles.parquet")
-    assert "1 job will be planned again" in alert.type()
+    # The worker's own check of damaged blocks may have released the job first.
+    assert re.search(r"(1 job|0 jobs) will be planned again", alert.type())
     alert.ends()
 
 

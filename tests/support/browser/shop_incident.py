@@ -132,10 +132,11 @@ def cause_incident(url: str, folder: Path) -> Iterator[Incident]:
         for amount in range(20, -1, -1):
             _get(ports[0], f"/refund/{amount}")
         stack.enter_context(socket.create_connection(("127.0.0.1", ports[0]))).sendall(b"GET /refund/5 HTTP/1.0\n\n")
-        with suppress(OSError):
-            _get(crashing, "/thumbnail")
         others = pool.submit(_run_nightly, url, folder), pool.submit(_upgrade_catalog, url, folder)
         list(pool.map(lambda port: _load(port, "/order", _USUAL_PHASE_SECONDS), ports))
+        # Only now has its memory surely been measured.
+        with suppress(OSError):
+            _get(crashing, "/thumbnail")
         delays["/web-2"], start_ms = SLOW_SECONDS, time.time_ns() // 10**6
         list(pool.map(lambda port: _load(port, "/order", _SLOW_PHASE_SECONDS), ports))
         end_ms = time.time_ns() // 10**6
