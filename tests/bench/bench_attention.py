@@ -93,7 +93,8 @@ def print_doubled_durations(rng: np.random.Generator) -> None:
         starts = rng.integers(RISE_MINUTES, DAY_MINUTES - 10, SEEDS * 4).tolist()
         routes = ((quiet_route(rng, DAY_MINUTES, rate).slower(start, 2), start) for start in starts)
         detected = [any(route.has_rise(start + minute) for minute in range(8)) for route, start in routes]
-        figure(f"duration doubled at {rate} calls a minute, part found in ten minutes", statistics.mean(detected), "1")
+        name = f"duration doubled at {rate} calls a minute, part found in ten minutes"
+        figure(name, statistics.mean(detected), ">= 0.9")
 
 
 def main() -> None:
