@@ -48,8 +48,10 @@ def _served(options: argparse.Namespace, profiler: str, profiles_to: str) -> Ite
             command[:0] = [Path(sys.executable).with_name("phlare"), "run", f"--url={profiles_to}", "--"]
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
         environment |= {"HOME": home, "PYTHONHASHSEED": "1"}
+        if options.folder is None:  # the fleet's application creates its database in the working directory
+            environment |= {"PYTHONPATH": str(Path(__file__).with_name("fleet")), "TRACING": "0"}
         command.append(options.application)
-        with psutil.Popen(command, cwd=options.folder, env=environment, pass_fds=[listener.fileno()]) as master:
+        with psutil.Popen(command, cwd=options.folder or home, env=environment, pass_fds=[listener.fileno()]) as master:
             try:
                 yield _Instance(f"http://127.0.0.1:{listener.getsockname()[1]}", master)
             finally:
@@ -93,7 +95,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("application", nargs="?", default="store_app")
     parser.add_argument("--gunicorn", default=Path(sys.executable).with_name("gunicorn"))
-    parser.add_argument("--folder", default=Path(__file__).with_name("fleet"))
+    parser.add_argument("--folder", help="the application's working directory")
     parser.add_argument("--paths", type=Path, help="a file with the paths to request, one per line")
     parser.add_argument("--env", action="append", default=[], metavar="NAME=VALUE")
     parser.add_argument("--starts", type=int, default=sized(3, 1), help="per other profiler")
