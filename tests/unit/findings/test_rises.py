@@ -199,3 +199,11 @@ def test_short_disturbances_of_the_baseline_neither_hide_nor_cause_a_rise(levels
     calls = np.full(len(levels_ms), 60.0)
     point = duration_rise(calls, calls * 1e6 * np.array(levels_ms))
     assert (point and point.step) == start
+
+
+@pytest.mark.parametrize(("baseline_minutes", "is_found"), [(19, False), (20, True)])
+def test_a_rise_needs_twenty_calls_in_its_baseline(baseline_minutes, is_found):
+    calls = np.array([1.0] * baseline_minutes + [10.0] * 10)
+    levels_ms = np.array([100] * baseline_minutes + [400] * 10)
+
+    assert (duration_rise(calls, calls * 1e6 * levels_ms) is not None) is is_found
