@@ -25,6 +25,7 @@ _STORED = '{service_name=~"shop|api"}'
 _SEARCH = '{service_name=~"shop|api",route=~".*search"}'
 _SHOP = '{service_name="shop"}'
 _VIEWS = ("profiles", "samples", "gauges", "stacks", "functions", "series", "blocks", "metrics", "histograms")
+_VIEWS += ("whole_profiles",)
 
 
 def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
@@ -33,6 +34,7 @@ def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
     compacted = {**whole, "until": times.hourly_block + 2 * HOUR}
     yield request("/api/v1/labels", whole)
     yield request("/api/v1/series", whole)
+    yield request("/api/v1/labels/pod/values", {**whole, "limit": 1})
     yield request("/api/v1/series", {**whole, "query": _SEARCH, "labels": "pod"})
     for label in ("route", "method", "view", "outcome", "thread", "lock", "pod", "version", "__profile_type__"):
         yield request(f"/api/v1/labels/{label}/values", whole)
@@ -76,6 +78,7 @@ def _calls(times: Timetable) -> Iterator[Step]:
     for expression in (
         'profile_call_duration_seconds{service_name="shop",quantile="0.95"}',
         'profile_call_failure_ratio{service_name="shop"}',
+        'profile_finished_calls{service_name="shop"}',
         f'profile_service_value{{service_name="api",profile_type="{CPU}"}}',
         f'sum by (route) (profile_value{{service_name="api",profile_type="{CPU}"}})',
     ):
@@ -83,6 +86,11 @@ def _calls(times: Timetable) -> Iterator[Step]:
     hour = {"service": "shop", "from": deployed, "until": deployed + HOUR}
     yield request("/service", hour, output="any")
     yield request("/endpoint", {**hour, "route": "/search", "method": "GET"}, output="any")
+    yield request("/api/v1/calls", {**shop, "by_method": "false"}, ignores=("profiles", "change"))
+    yield request("/api/v1/endpoints", hour, mentions=('"GET /search"', '"/cart/<int:number>"'))
+    yield request("/api/v1/lines", {**hour, "endpoint": "GET /search"}, mentions=("shop.py", '"burn"'))
+    for name in ("running", "deaths", "runs"):
+        yield request(f"/api/v1/{name}", {"query": _SHOP, "from": deployed, "until": deployed + HOUR}, output="any")
 
 
 def session(times: Timetable, uploads: list[Step], profile_types: list[str]) -> Iterator[Step]:
@@ -125,6 +133,7 @@ def _accepted_requests(times: Timetable) -> Iterator[Step]:
     pages = "explore graph overview calls libraries report alerts diff upload inbox ring start status limits api/docs"
     pages += " tokens"
     documents = "attention overview report inbox limits whoami ring status status/buildinfo alerts/groups receivers"
+    documents += " limits/labels"
     for path in ("", "ready", "healthz", "metrics", *pages.split(), *(f"api/v1/{one}" for one in documents.split())):
         yield request(f"/{path}", output="any")
     yield request("/api/v1/top", {"query": "{"}, is_error=True, output="any")
@@ -149,6 +158,7 @@ def _comparisons(start: int) -> Iterator[Step]:
             line = f"phlare compare {sides} --fail-if +2pp --from {start} --until {start + HOUR} --format json"
             yield command(line, mentions=tuple(f'"verdict": "{one}"' for one in ("equal", "slower", "load")))
     yield command(f"{line} --method shares", mentions=('"verdict": "slower"',))
+    yield command(line.replace("""'version="base"'""", "base"), mentions=('"verdict": "slower"', '"verdict": "load"'))
 
 
 def _files() -> Iterator[Step]:
@@ -179,6 +189,10 @@ def _files() -> Iterator[Step]:
 def _commands(times: Timetable) -> Iterator[Step]:
     stored = f"--from {times.daily_block} --until {times.uncompacted + HOUR}"
     yield command(f"phlare top '{_SEARCH}' --limit 3 --json {stored}")
+    yield command(f"phlare top shop --type wall --limit 3 --json {stored}")
+    yield command(f"phlare endpoints shop {stored}", mentions=("GET /search",))
+    yield command(f"phlare lines shop 'GET /search' {stored}", mentions=("shop.py",))
+    yield command("phlare findings --json", mentions=('"findings"', '"waiting"'))
     yield command(f"phlare export '{_SEARCH}' --format collapsed -o - {stored}")
     yield command(f"phlare diff '{_SEARCH}' --against '{_STORED}' --limit 3 --json {stored}")
     yield command("phlare push stacks.folded --service pushed -l a=b --type cpu --sample-rate 100", output="any")
@@ -202,6 +216,7 @@ def _sql_views(times: Timetable) -> Iterator[Step]:
     yield sql(f"{columns} WHERE table_name IN {_VIEWS}", output="superset")
     totals = "labels['route'] AS route, count(*) AS n, sum(total_value)::BIGINT AS total"
     yield sql(f"SELECT service_name, profile_type, {totals} FROM profiles")
+    yield sql("SELECT service_name, profile_type, sum(total_value)::BIGINT AS total FROM whole_profiles")
     times_of = "labels['route'] AS route, min(min_time_ns) AS first, max(max_time_ns) AS last"
     yield sql(f"SELECT profile_type, {times_of} FROM series WHERE service_name = 'api'")
     samples = "FROM samples JOIN stacks USING (block, stack_id) WHERE service_name = 'api'"
@@ -226,6 +241,9 @@ def _programs() -> Iterator[Step]:
         return request(f"/api/v1/labels/{label}/values", query, mentions=mentions, output="superset", is_polled=True)
 
     yield from run("module", "phlare run -- python -m work")
+    runs = {"query": '{release="module"}', **_RECENT}
+    yield request("/api/v1/runs", runs, mentions=('"work"',), is_polled=True)
+    yield command("phlare run --init --service init -- python -c 'raise SystemExit(3)'", output="any")
     yield from run("library", "python app.py", PHLARE_AGENT_URL="$URL")
     yield values("library", "step", profile_type=CPU)
     yield from run("jobs", "phlare run -- python jobs.py --url x", OTEL_SERVICE_NAME="storefront")
