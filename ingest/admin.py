@@ -1,16 +1,10 @@
-"""Registers the admin pages, which are in :mod:`ingest.admin_pages`."""
+"""Registers the admin pages, which are in :mod:`ingest.ui.admin`."""
 
 from __future__ import annotations
 
 from django.contrib import admin
 from django.contrib.auth.models import Group, User
 
-from ingest.admin_pages.deletions import ProfileDeletionAdmin
-from ingest.admin_pages.records import AuditEntryAdmin, BlockRecordAdmin, TenantChangeAdmin
-from ingest.admin_pages.rules import RuleGroupAdmin
-from ingest.admin_pages.tenants import TenantAdmin
-from ingest.admin_pages.tokens import ApiTokenAdmin
-from ingest.admin_pages.users import MembershipAdmin, OperatorGroupAdmin, OperatorUserAdmin
 from ingest.models import (
     ApiToken,
     AuditEntry,
@@ -21,6 +15,12 @@ from ingest.models import (
     Tenant,
     TenantChange,
 )
+from ingest.ui.admin.deletions import ProfileDeletionAdmin
+from ingest.ui.admin.records import AuditEntryAdmin, BlockRecordAdmin, TenantChangeAdmin
+from ingest.ui.admin.rules import RuleGroupAdmin
+from ingest.ui.admin.tenants import TenantAdmin
+from ingest.ui.admin.tokens import ApiTokenAdmin
+from ingest.ui.admin.users import MembershipAdmin, OperatorGroupAdmin, OperatorUserAdmin
 
 admin.site.register(Tenant, TenantAdmin)
 admin.site.register(ApiToken, ApiTokenAdmin)

@@ -347,7 +347,7 @@ INSTALLED_APPS = [
     "ring",
     "unfold.apps.BasicAppConfig",  # before the admin, whose templates it replaces
     "unfold.contrib.filters",
-    "ingest.admin_pages.apps.OperatorsAdminConfig",
+    "ingest.ui.admin.apps.OperatorsAdminConfig",
     "django.contrib.auth",
     "ingest",  # after auth, whose admin pages it replaces
     "django.contrib.contenttypes",

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 from xml.etree import ElementTree
 
-from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.cli.output import printable, table
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.text.route_patterns import handler_title
 from ingest.text.units import quantity
 

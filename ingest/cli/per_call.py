@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ingest.calls.rows import MEAN_TITLES, ROUGH_NOTE, HandlerCost
 from ingest.cli.output import amount, counted, print_json, printable, share, table
 from ingest.cli.server import Server
+from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE, HandlerCost
 
 
 def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:

@@ -11,7 +11,7 @@ class AttentionRecord(models.Model):
     """The findings of the latest scan of a tenant's profiles."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
-    state = models.BinaryField(help_text="State of ingest.findings.watch, as MessagePack.")
+    state = models.BinaryField(help_text="State of ingest.insights.findings.watch, as MessagePack.")
 
     def __str__(self) -> str:
         return self.tenant

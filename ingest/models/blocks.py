@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from django.db import models
 
-from ingest.compaction.plan import JobState
+from ingest.maintenance.compaction.plan import JobState
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
-from ingest.retention.plan import BlockState
 
 
 class BlockRecord(models.Model):
-    """One complete block in the bucket, with its lifecycle state: see :mod:`ingest.retention.plan`."""
+    """One complete block in the bucket, with its lifecycle state: see :mod:`ingest.maintenance.retention.plan`."""
 
     ulid = models.CharField(max_length=26, unique=True, help_text="Unique ID of the block.")
     tenant = models.CharField(max_length=150, help_text="Tenant that owns the profiles.")
@@ -93,7 +93,7 @@ class BlockRecord(models.Model):
 class RollupRecord(models.Model):
     """The catalogue row for the roll-up of one compacted block. A roll-up has the same lifecycle states as a block.
 
-    See :mod:`ingest.compaction.rollups`.
+    See :mod:`ingest.maintenance.compaction.rollups`.
     """
 
     ulid = models.CharField(max_length=26, unique=True, help_text="Unique ID of the block.")
@@ -139,7 +139,7 @@ class RollupRecord(models.Model):
 
 
 class CompactionJob(models.Model):
-    """A job that compacts blocks of one tenant, see :mod:`ingest.compaction`. The row is deleted when the
+    """A job that compacts blocks of one tenant, see :mod:`ingest.maintenance.compaction`. The row is deleted when the
     job is done.
     """
 

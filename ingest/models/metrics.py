@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from django.db import models
 
+from ingest.maintenance.retention.plan import BlockState
 from ingest.profiles.tenant import MAX_TENANT_BYTES
-from ingest.retention.plan import BlockState
 
 
 class MetricBlockRecord(models.Model):

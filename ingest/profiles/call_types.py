@@ -45,9 +45,9 @@ BACKLOG_OUTGOING: Final = ProfileType("call_backlog", "backlog_outgoing", "nanos
 BACKLOG_ERRORS: Final = ProfileType("call_backlog", "backlog_errors", "count", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
-#: What the wall samples of calls were waiting for, see :mod:`ingest.service_stats.wait_reasons`.
+#: What the wall samples of calls were waiting for, see :mod:`ingest.insights.service_stats.wait_reasons`.
 THREAD_STATES: Final = ProfileType("thread_states", "state", "nanoseconds", "", "")
-#: The versions of Python and of the imported distributions, see :mod:`ingest.releases.analysis.upgrades`.
+#: The versions of Python and of the imported distributions, see :mod:`ingest.insights.releases.analysis.upgrades`.
 PACKAGES: Final = ProfileType("packages", "packages", "count", "", "")
 #: The type that each of these profiles is usually queried by, and their names. None is a service's default type.
 MAIN_COUNTS: Final = (

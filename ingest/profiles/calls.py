@@ -15,7 +15,7 @@ LABEL_TASK: Final = "task"
 LABEL_QUEUE: Final = "queue"
 LABEL_METHOD: Final = "method"
 LABEL_VARIANT: Final = "variant"  #: splits a catch-all route, for example by Wagtail's page type
-LABEL_CALL_KIND: Final = "call_kind"  #: see :class:`ingest.calls.kinds.CallKind`
+LABEL_CALL_KIND: Final = "call_kind"  #: see :class:`ingest.insights.calls.kinds.CallKind`
 LABEL_CALL_STATE: Final = "call_state"  #: set on the samples that were sent while their call was running
 #: The route of requests that reach no view. They are a mixture, so their cost depends on the traffic.
 NO_ROUTE: Final = "[no route]"

@@ -14,7 +14,7 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
-from ingest.findings.findings import Finding, FindingKind, Sparkline
+from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity

@@ -9,13 +9,13 @@ from django.shortcuts import redirect
 from django.urls import reverse
 from django.views.decorators.http import require_safe
 
-from ingest.calls.rows import ROUGH_NOTE
+from ingest.insights.calls.rows import ROUGH_NOTE
+from ingest.insights.service_stats.reader import narrowed
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import parse_selector, selector_text
 from ingest.profiles.reasons import Rejection
-from ingest.service_stats.reader import narrowed
 from ingest.ui.figures import shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring import processes

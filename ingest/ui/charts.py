@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from ingest.calls.measures import Measure
-from ingest.calls.summary import CallSummary
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
-from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
 from ingest.ui.figures import as_datetime, shown_duration, shown_number
 

@@ -9,23 +9,23 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.calls.rows import UNKNOWN
-from ingest.calls.summary import CallSummary
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.insights.calls.rows import UNKNOWN
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.releases.packages import read_upgrades
+from ingest.insights.service_stats.baselines import OTHERS
+from ingest.insights.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
+from ingest.insights.service_stats.line_queries import read_breakdown, read_exemplars
+from ingest.insights.service_stats.line_table import LineCosts, SourceIndex
+from ingest.insights.service_stats.reader import narrowed
+from ingest.insights.service_stats.stack_costs import CostKind, StackCost, stack_costs
+from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
 from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
-from ingest.releases.packages import read_upgrades
-from ingest.service_stats.baselines import OTHERS
-from ingest.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
-from ingest.service_stats.line_queries import read_breakdown, read_exemplars
-from ingest.service_stats.line_table import LineCosts, SourceIndex
-from ingest.service_stats.reader import narrowed
-from ingest.service_stats.stack_costs import CostKind, StackCost, stack_costs
-from ingest.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.ui.charts import histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page

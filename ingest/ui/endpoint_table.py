@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from ingest.calls.measures import Measure
-from ingest.calls.summary import CallSummary
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.service_stats.endpoints import baseline_handlers, total_durations
+from ingest.insights.service_stats.stack_costs import CostKind
 from ingest.profiles.calls import Handler
-from ingest.service_stats.endpoints import baseline_handlers, total_durations
-from ingest.service_stats.stack_costs import CostKind
 from ingest.ui.figures import call_figures, shown_share
 from ingest.ui.line_table import stacked_bar
 from ingest.ui.releases import handler_verdicts

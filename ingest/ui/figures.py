@@ -5,9 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final
 
-from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind
-from ingest.calls.rows import UNKNOWN
-from ingest.calls.summary import CallSummary
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from ingest.insights.calls.rows import UNKNOWN
+from ingest.insights.calls.summary import CallSummary
 from ingest.text.units import quantity
 
 #: The smallest number of cores that is displayed.

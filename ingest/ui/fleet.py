@@ -19,13 +19,13 @@ from ingest.api.http.compression import compress
 from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.rest.serializers import SelectorQuery
 from ingest.api.sources import check_complete
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.reader import PageReader
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.rollups import ROLLUPS
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError
-from ingest.service_stats.activity import aligned
-from ingest.service_stats.reader import PageReader
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader

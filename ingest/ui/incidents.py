@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from ingest.incidents.deaths import Death, read_death_report, read_deaths, read_last_stack
-from ingest.incidents.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
-from ingest.incidents.stacks import CodeStack
+from ingest.insights.process_state.deaths import Death, read_death_report, read_deaths, read_last_stack
+from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
+from ingest.insights.process_state.stacks import CodeStack
+from ingest.insights.service_stats.reader import narrowed
+from ingest.insights.service_stats.stalls import read_stalls
 from ingest.profiles.call_types import STALL_TIME
 from ingest.profiles.calls import Handler
 from ingest.profiles.incidents import DEATHS, RUNNING_CALLS
 from ingest.profiles.processes import process_title
-from ingest.service_stats.reader import narrowed
-from ingest.service_stats.stalls import read_stalls
 from ingest.text.service_lines import stall_sentences
 from ingest.text.units import elapsed
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration

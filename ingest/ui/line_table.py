@@ -8,12 +8,10 @@ from dataclasses import dataclass
 from textwrap import dedent
 from typing import Any, Final
 
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.querier.types import Selection
-from ingest.releases.analysis.growth import SiteGrowth, library_name
-from ingest.releases.analysis.upgrades import Upgrade, describe_upgrades
-from ingest.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.service_stats.line_table import (
+from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
+from ingest.insights.releases.analysis.upgrades import Upgrade, describe_upgrades
+from ingest.insights.service_stats.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.insights.service_stats.line_table import (
     KIND_NAMES,
     NAMED_ROWS,
     NOTABLE_SHARE,
@@ -25,7 +23,9 @@ from ingest.service_stats.line_table import (
     line_rows,
     time_parts,
 )
-from ingest.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
+from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.querier.types import Selection
 from ingest.ui.figures import shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from ingest.incidents.memory import CgroupMemory, read_cgroups, read_peak
-from ingest.incidents.reader import upload_at
+from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_peak
+from ingest.insights.process_state.reader import upload_at
+from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.incidents import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
 from ingest.profiles.processes import host_of, process_title
 from ingest.profiles.stacks.call_sites import call_sites
-from ingest.service_stats.timelines import TimeGrid
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.figures import as_datetime, shown_bytes, shown_share
 from ingest.ui.service_scope import ServiceScope

@@ -7,14 +7,14 @@ from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from ingest.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.findings.findings import difference
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.insights.findings.findings import difference
+from ingest.insights.releases.analysis.call_changes import HandlerChange
+from ingest.insights.releases.analysis.call_summary import describe_handler
+from ingest.insights.releases.analysis.comparison import ComparisonVerdict
+from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
+from ingest.insights.releases.notification import SMALLEST_CHANGE
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.releases.analysis.call_changes import HandlerChange
-from ingest.releases.analysis.call_summary import describe_handler
-from ingest.releases.analysis.comparison import ComparisonVerdict
-from ingest.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
-from ingest.releases.notification import SMALLEST_CHANGE
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_comparer

@@ -17,14 +17,14 @@ from rest_framework.serializers import Serializer, ValidationError
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
+from ingest.insights.reports.comparison_document import comparison_document
+from ingest.insights.reports.document import Document
+from ingest.insights.reports.report_document import report_document
+from ingest.insights.reports.weekly import last_monday_ms
+from ingest.insights.reports.wording import Style, format_time, visible
+from ingest.insights.service_stats.usage import Period, UsageReader
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.reports.comparison_document import comparison_document
-from ingest.reports.document import Document
-from ingest.reports.report_document import report_document
-from ingest.reports.weekly import last_monday_ms
-from ingest.reports.wording import Style, format_time, visible
-from ingest.service_stats.usage import Period, UsageReader
 from ingest.time_units import MS_PER_WEEK
 from ingest.ui.service_frame import REPORT, frame_context
 from ingest.ui.tenancy import tenants_of_page

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from ingest.incidents.runs import ScriptRun, previous_run, read_failure_stack, read_runs
+from ingest.insights.process_state.runs import ScriptRun, previous_run, read_failure_stack, read_runs
+from ingest.insights.service_stats.endpoints import run_costs
 from ingest.profiles.call_types import BACKLOG_WALL
 from ingest.profiles.incidents import RUNS
 from ingest.profiles.processes import host_of
-from ingest.service_stats.endpoints import run_costs
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable
 from ingest.ui.service_scope import ServiceScope

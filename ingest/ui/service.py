@@ -10,16 +10,16 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.calls.kinds import CallKind
-from ingest.calls.measures import Measure
-from ingest.calls.summary import CallSummary
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.service_stats.activity import read_activity
+from ingest.insights.service_stats.line_queries import read_heap, read_queries, read_shares
+from ingest.insights.service_stats.services import with_calls
+from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
+from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, QUERY_DURATION
 from ingest.profiles.incidents import RUNS
-from ingest.service_stats.activity import read_activity
-from ingest.service_stats.line_queries import read_heap, read_queries, read_shares
-from ingest.service_stats.services import with_calls
-from ingest.service_stats.stack_costs import CostKind, stack_costs
-from ingest.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table

@@ -8,14 +8,14 @@ from django.http import HttpRequest
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.rejections import RequestRejectedError
+from ingest.insights.service_stats.reader import narrowed
+from ingest.insights.service_stats.services import ServiceTypes, read_types
 from ingest.profiles.call_types import QUERIES
 from ingest.profiles.incidents import DEATHS, RUNS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.service_stats.reader import narrowed
-from ingest.service_stats.services import ServiceTypes, read_types
 from ingest.ui.fleet import DEFAULT_START, FleetPage
 from ingest.ui.tenancy import tenants_of_page
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from ingest.insights.service_stats.baselines import BEFORE, baselines_of
+from ingest.insights.service_stats.scope import ComparedService, read_compared
+from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.service_stats.baselines import BEFORE, baselines_of
-from ingest.service_stats.scope import ComparedService, read_compared
-from ingest.service_stats.timelines import TimeGrid
 from ingest.ui.charts import TimeCharts
 from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import FleetPage

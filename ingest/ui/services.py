@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import numpy as np
 
-from ingest.calls.measures import Measure
-from ingest.findings.thresholds import RELEASE_MINUTES
-from ingest.service_stats.services import ServiceSummary, read_services, with_calls
-from ingest.service_stats.timelines import TimeGrid
+from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.thresholds import RELEASE_MINUTES
+from ingest.insights.service_stats.services import ServiceSummary, read_services, with_calls
+from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_number

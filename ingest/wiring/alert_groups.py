@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ingest.adapters.alerting import rule_records
+from ingest.alerting.rules.alert_groups import AlertGroup, group_alerts
+from ingest.alerting.rules.silences import Silence
 from ingest.querier.types import UnavailableError
-from ingest.rules.alert_groups import AlertGroup, group_alerts
-from ingest.rules.silences import Silence
 from ingest.wiring import silences
 
 

@@ -9,7 +9,7 @@ from django.conf import settings
 
 from ingest.adapters.alerting import alertmanager_client, alertmanager_records
 from ingest.adapters.alerting.alertmanager_client import AlertmanagerResponse
-from ingest.alertmanager.config import AlertmanagerConfig
+from ingest.alerting.alertmanager.config import AlertmanagerConfig
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 

@@ -17,9 +17,9 @@ from ingest.adapters.catalogue import identity_records
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.redis.redis_connections import redis_client
-from ingest.backup.errors import BackupError
-from ingest.backup.folder import SECRET_KEY, SETTINGS_FILE
-from ingest.backup.service import BackupSource
+from ingest.maintenance.backup.errors import BackupError
+from ingest.maintenance.backup.folder import SECRET_KEY, SETTINGS_FILE
+from ingest.maintenance.backup.service import BackupSource
 from ingest.models import BlockRecord
 from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
 from ingest.operations.types import Actor

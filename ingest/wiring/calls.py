@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ingest.releases.call_costs import CallCosts
-from ingest.service_stats.reader import PageReader
+from ingest.insights.releases.call_costs import CallCosts
+from ingest.insights.service_stats.reader import PageReader
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_call_reader
 

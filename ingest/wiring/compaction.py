@@ -18,12 +18,12 @@ from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
-from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import PlanLimits
-from ingest.compaction.planner import Planner
-from ingest.compaction.ports import CompactionDatabaseError, Merger
-from ingest.compaction.rollups import RollupBuilder
-from ingest.compaction.worker import Compactor, JobResult, Scratch
+from ingest.maintenance.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.plan import PlanLimits
+from ingest.maintenance.compaction.planner import Planner
+from ingest.maintenance.compaction.ports import CompactionDatabaseError, Merger
+from ingest.maintenance.compaction.rollups import RollupBuilder
+from ingest.maintenance.compaction.worker import Compactor, JobResult, Scratch
 from ingest.storage.merge.bounds import bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics

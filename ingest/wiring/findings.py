@@ -14,22 +14,22 @@ from django.conf import settings
 
 from ingest.adapters.alerting import attention_records
 from ingest.adapters.read_path.priority import in_background
-from ingest.calls.kinds import CallKinds
-from ingest.findings.alerts import alert_subject, charted_quantity, of_alerts
-from ingest.findings.current import of_inbox, of_server
-from ingest.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
-from ingest.findings.incidents import judge_incidents
-from ingest.findings.releases import WaitingRelease, waiting_releases
-from ingest.findings.watch import AttentionState, AttentionWatch
+from ingest.alerting.rules.alert_groups import AlertGroup, group_alerts
+from ingest.alerting.rules.alerts import AlertState
+from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.inbox.types import METRICS_PUSH, HourCount, Row
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.alerts import alert_subject, charted_quantity, of_alerts
+from ingest.insights.findings.current import of_inbox, of_server
+from ingest.insights.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
+from ingest.insights.findings.incidents import judge_incidents
+from ingest.insights.findings.releases import WaitingRelease, waiting_releases
+from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.process_state.reader import IncidentReader
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import QueryRejectedError, UnavailableError, whole
-from ingest.rules.alert_groups import AlertGroup, group_alerts
-from ingest.rules.alerts import AlertState
-from ingest.rules.evaluation import RetryLaterError
 from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch

@@ -14,8 +14,8 @@ from ulid import ULID
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.retention_preview import limits_in_force, limits_of_metrics
-from ingest.importing.admission import ImportPolicy
-from ingest.importing.service import Importer
+from ingest.maintenance.importing.admission import ImportPolicy
+from ingest.maintenance.importing.service import Importer
 from ingest.profiles.retention_rules import periods_of
 from ingest.promql.series import Labels
 

@@ -7,11 +7,12 @@ import uuid
 
 from ingest.adapters.catalogue.orm_metrics import OrmMetrics
 from ingest.adapters.read_path.write_times import NOTES_WRITES
-from ingest.calls.reader import CallReader
 from ingest.distributor.types import PushResult
-from ingest.incidents.history import DurationHistory
-from ingest.incidents.metrics import IncidentMetrics
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.process_state.history import DurationHistory
+from ingest.insights.process_state.metrics import IncidentMetrics
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.releases.comparer import PerCallComparer
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
@@ -20,7 +21,6 @@ from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.comparer import PerCallComparer
 from ingest.storage.metrics.samples import identity_of, labels_of
 from ingest.wiring import processes
 from ingest.wiring.once import once

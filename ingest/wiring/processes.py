@@ -57,6 +57,8 @@ from ingest.ingester.ingester_lock import IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.insights.releases.detection import Releases
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.jit.warm_up import warm_up_core_once
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import Ack
@@ -65,8 +67,6 @@ from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
-from ingest.releases.detection import Releases
-from ingest.releases.function_comparer import FunctionComparer
 from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants

@@ -12,9 +12,9 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import RedisNotifiedReleases
 from ingest.adapters.catalogue.retention_preview import tenants_with_blocks
+from ingest.insights.releases.comparer import Comparer
+from ingest.insights.releases.notification import Message, ReleaseWatch
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.releases.comparer import Comparer
-from ingest.releases.notification import Message, ReleaseWatch
 from ingest.wiring import processes, receivers
 
 log = structlog.get_logger(__name__)

@@ -13,14 +13,14 @@ from ingest.adapters.alerting.attention_records import stored_since
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.insights.reports.explanation import Explainer, Explanation
+from ingest.insights.reports.report import Report, Reporter
+from ingest.insights.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
+from ingest.insights.reports.wording import Style
+from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
-from ingest.reports.explanation import Explainer, Explanation
-from ingest.reports.report import Report, Reporter
-from ingest.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
-from ingest.reports.wording import Style
-from ingest.service_stats.usage import Period
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers

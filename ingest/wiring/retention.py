@@ -17,8 +17,8 @@ from ingest.adapters.catalogue.overdue_data import save_overdue
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.adapters.write_path.metrics import count_retention
-from ingest.compaction.rollups import calls_key, rollups_folder
-from ingest.retention.service import (
+from ingest.maintenance.compaction.rollups import calls_key, rollups_folder
+from ingest.maintenance.retention.service import (
     ClockSkewError,
     Retention,
     RetentionCatalogue,

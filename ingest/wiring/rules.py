@@ -17,6 +17,21 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.write_path.metrics import show_rule_delay
+from ingest.alerting.rules import payloads
+from ingest.alerting.rules.alerts import Alert
+from ingest.alerting.rules.evaluation import RetryLaterError
+from ingest.alerting.rules.notifier import (
+    AlertOrigin,
+    Notifier,
+    Receiver,
+    ReceiverUnavailableError,
+    TenantNotifiers,
+    firing_alerts,
+)
+from ingest.alerting.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
+from ingest.alerting.rules.shared_reads import Families, SharedReads
+from ingest.alerting.rules.silences import Silence
+from ingest.alerting.rules.worker import LANES, Claims, RuleWorker
 from ingest.operations.periodic import PeriodicRunner
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Evaluator, Range, Value
@@ -25,21 +40,6 @@ from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.rules import payloads
-from ingest.rules.alerts import Alert
-from ingest.rules.evaluation import RetryLaterError
-from ingest.rules.notifier import (
-    AlertOrigin,
-    Notifier,
-    Receiver,
-    ReceiverUnavailableError,
-    TenantNotifiers,
-    firing_alerts,
-)
-from ingest.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
-from ingest.rules.shared_reads import Families, SharedReads
-from ingest.rules.silences import Silence
-from ingest.rules.worker import LANES, Claims, RuleWorker
 from ingest.wiring import processes, receivers, silences
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.once import once

@@ -16,9 +16,9 @@ from django.conf import settings
 
 from ingest.access.types import UNKNOWN
 from ingest.adapters.alerting import alertmanager_client, silence_records
+from ingest.alerting.rules.silences import Silence, active_silences, matchers_of, silence_request
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.rules.silences import Silence, active_silences, matchers_of, silence_request
 from ingest.wiring.alertmanager import address_of
 
 #: Short, because the pages must show alerts even if Alertmanager hangs.

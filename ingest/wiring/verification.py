@@ -11,8 +11,8 @@ from django.conf import settings
 from ingest.adapters.catalogue.orm_verification import OrmVerification, described
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
-from ingest.retention.plan import StateDelays
-from ingest.verification.service import Verifier
+from ingest.maintenance.retention.plan import StateDelays
+from ingest.maintenance.verification.service import Verifier
 from ingest.wiring import installation, processes
 
 

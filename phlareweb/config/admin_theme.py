@@ -42,10 +42,10 @@ UNFOLD: dict[str, Any] = {
     "SITE_TITLE": "phlareweb",
     "SITE_HEADER": "phlareweb",
     "SITE_SUBHEADER": "administration",
-    "SITE_URL": "ingest.admin_pages.navigation.pages_url",
+    "SITE_URL": "ingest.ui.admin.navigation.pages_url",
     "SITE_ICON": _icon,
     "SITE_FAVICONS": [{"rel": "icon", "type": "image/svg+xml", "href": _icon}],
-    "ENVIRONMENT": "ingest.admin_pages.health.label",
+    "ENVIRONMENT": "ingest.ui.admin.health.label",
     "BORDER_RADIUS": "6px",
     # Django's object history omits changes made by commands and the API. The audit log and the settings history include
     # these changes.
@@ -53,5 +53,5 @@ UNFOLD: dict[str, Any] = {
     "COLORS": {"base": _BASE, "primary": _PRIMARY, "font": _FONT},
     "STYLES": [_header_style, _style],
     "SCRIPTS": [_script],
-    "SIDEBAR": {"navigation": "ingest.admin_pages.navigation.sidebar"},
+    "SIDEBAR": {"navigation": "ingest.ui.admin.navigation.sidebar"},
 }

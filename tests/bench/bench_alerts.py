@@ -24,7 +24,7 @@ from urllib.request import urlopen
 
 from prometheus_client import CollectorRegistry, Gauge, start_http_server
 
-from ingest.rules.groups import METRICS_OFFSET_MS
+from ingest.alerting.rules.groups import METRICS_OFFSET_MS
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_rules import load_rules, stock
 from tests.bench.size import sized

@@ -15,10 +15,10 @@ from dataclasses import replace
 
 import numpy as np
 
-from ingest.findings.load import HOURS_OF_WEEK
-from ingest.findings.releases import slower
-from ingest.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES, RISE_MINUTES
-from ingest.releases.analysis.comparison import compare
+from ingest.insights.findings.load import HOURS_OF_WEEK
+from ingest.insights.findings.releases import slower
+from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES, RISE_MINUTES
+from ingest.insights.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load

@@ -11,8 +11,8 @@ import json
 import random
 import time
 
+from ingest.insights.releases.analysis.comparison import compare
 from ingest.profiles.comparison_side import Side
-from ingest.releases.analysis.comparison import compare
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import recorded_load
 

@@ -32,7 +32,7 @@ import dataclasses, json, time
 from msgspec import msgpack, structs
 from ingest.adapters.alerting import rule_records
 from ingest.models import RuleGroup
-from ingest.rules.evaluation import last_evaluation_ms
+from ingest.alerting.rules.evaluation import last_evaluation_ms
 from ingest.wiring import rules
 
 take = rule_records.take

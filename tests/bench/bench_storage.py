@@ -22,9 +22,9 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.compaction.plan import HOURS_STAY_NS
-from ingest.compaction.rollups import RollupBuilder
 from ingest.jit.decorators import warm_up_core
+from ingest.maintenance.compaction.plan import HOURS_STAY_NS
+from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.block.meta import META_FILE, BlockMeta

@@ -57,7 +57,7 @@ STAGES = (
     Stage(
         "pages",
         ("tests/browser",),
-        watches=("static", "templates", "tests/support/browser", *_below("ingest", "ui admin.py admin_pages demo")),
+        watches=("static", "templates", "tests/support/browser", *_below("ingest", "ui admin.py demo")),
         workers=4,
     ),
     Stage(
@@ -87,7 +87,7 @@ STAGES = (
             "test_prometheus_tools.py test_tsdb_import.py",
         ),
         watches=(
-            *_below("ingest", "adapters/alerting alertmanager api/prometheus importing metrics promql rules"),
+            *_below("ingest", "adapters/alerting alerting api/prometheus maintenance/importing metrics promql"),
             "ingest/storage/metrics",
             "tests/support/promql",
         ),

@@ -12,11 +12,11 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
-from ingest.calls.measures import Measure
+from ingest.insights.calls.measures import Measure
+from ingest.insights.releases.call_costs import CallCosts
+from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import QUERIES
 from ingest.querier.types import Selection
-from ingest.releases.call_costs import CallCosts
-from ingest.releases.detection import Releases
 from tests.django.test_call_storage import START_MS, get, push
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import urllib3
 
-from ingest.alertmanager.config import CONFIG_FILE, AlertmanagerConfig, InvalidConfigError, files_of
+from ingest.alerting.alertmanager.config import CONFIG_FILE, AlertmanagerConfig, InvalidConfigError, files_of
 from ingest.querier.types import UnavailableError
 
 _CHECK_SECONDS: Final = 30

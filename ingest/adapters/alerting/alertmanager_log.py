@@ -11,7 +11,7 @@ from typing import IO, Final
 
 import structlog
 
-from ingest.alertmanager.deliveries import DeliveryFailure, DeliveryTracker, parse_log_line, without_secrets
+from ingest.alerting.alertmanager.deliveries import DeliveryFailure, DeliveryTracker, parse_log_line, without_secrets
 
 log = structlog.get_logger(__name__)
 

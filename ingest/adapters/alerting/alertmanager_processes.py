@@ -21,8 +21,8 @@ import structlog
 from ingest.adapters.alerting import alertmanager_records as records
 from ingest.adapters.alerting.alertmanager_client import environment, request, write_config
 from ingest.adapters.alerting.alertmanager_log import AlertmanagerLog
-from ingest.alertmanager.config import CONFIG_FILE, InvalidConfigError
-from ingest.alertmanager.deliveries import DeliveryFailure
+from ingest.alerting.alertmanager.config import CONFIG_FILE, InvalidConfigError
+from ingest.alerting.alertmanager.deliveries import DeliveryFailure
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.fs import escape_component
 

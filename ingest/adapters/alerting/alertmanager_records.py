@@ -14,7 +14,7 @@ from django.db import transaction
 from ingest.access.types import AccessAction
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
-from ingest.alertmanager.config import AlertmanagerConfig, InvalidConfigError
+from ingest.alerting.alertmanager.config import AlertmanagerConfig, InvalidConfigError
 from ingest.models import AlertmanagerRecord
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError

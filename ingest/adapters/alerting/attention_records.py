@@ -11,8 +11,8 @@ import msgspec
 from django.db.models import Max
 
 from ingest.adapters.db.database import database
-from ingest.findings.findings import Dismissal, Finding
-from ingest.findings.watch import AttentionState
+from ingest.insights.findings.findings import Dismissal, Finding
+from ingest.insights.findings.watch import AttentionState
 from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 

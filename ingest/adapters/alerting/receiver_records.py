@@ -19,7 +19,7 @@ from django.utils.timezone import get_current_timezone
 from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
 from ingest.adapters.cluster.redis_commands import send_command
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
-from ingest.alertmanager.deliveries import DeliveryFailure
+from ingest.alerting.alertmanager.deliveries import DeliveryFailure
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted
 

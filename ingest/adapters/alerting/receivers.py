@@ -22,17 +22,17 @@ from ingest.adapters.alerting.receiver_records import (
 )
 from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.adapters.write_path.metrics import count_message
+from ingest.alerting.rules import payloads
+from ingest.alerting.rules.alerts import Alert, AlertState
+from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.templates import Piece
+from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.insights.releases.detection import Release
+from ingest.insights.releases.notification import Message, message_of
+from ingest.insights.releases.status import ReleaseStatus
 from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import UnavailableError
-from ingest.releases.analysis.comparison import Comparison, ComparisonVerdict
-from ingest.releases.detection import Release
-from ingest.releases.notification import Message, message_of
-from ingest.releases.status import ReleaseStatus
-from ingest.rules import payloads
-from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.notifier import AlertOrigin
-from ingest.rules.templates import Piece
 from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
 from ingest.text.networks import NetworkBlocklist
 from ingest.text.urls import ServerUrl

@@ -9,7 +9,7 @@ from ingest.time_units import MS_PER_DAY
 
 
 class OrmLedger:
-    """See :class:`ingest.reports.weekly.Ledger`."""
+    """See :class:`ingest.insights.reports.weekly.Ledger`."""
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
         """Claim the right to send a week's report. The conditional update succeeds for only one worker."""

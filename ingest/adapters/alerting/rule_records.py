@@ -14,14 +14,14 @@ from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database, rows_of
 from ingest.adapters.db.orm_audit import record_access
+from ingest.alerting.rules.alerts import AlertState
+from ingest.alerting.rules.clock_steps import rewound
+from ingest.alerting.rules.evaluation import RetryLaterError, RuleState, States, last_evaluation_ms
+from ingest.alerting.rules.groups import Group
+from ingest.alerting.rules.worker import StoredRuleGroup
 from ingest.models import RuleGroup
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.rules.alerts import AlertState
-from ingest.rules.clock_steps import rewound
-from ingest.rules.evaluation import RetryLaterError, RuleState, States, last_evaluation_ms
-from ingest.rules.groups import Group
-from ingest.rules.worker import StoredRuleGroup
 from ingest.time_units import NS_PER_MS
 
 #: Maximum number of rule groups per tenant.

@@ -11,11 +11,11 @@ from django.db import transaction
 from ingest.access.types import AccessAction
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
+from ingest.alerting.rules.payloads import timestamp
+from ingest.alerting.rules.silences import Silence, matchers_of
 from ingest.models import SilenceRecord
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.rules.payloads import timestamp
-from ingest.rules.silences import Silence, matchers_of
 
 #: Maximum number of active silences per tenant. Every active alert is matched against each.
 MAX_SILENCES: Final = 200

@@ -15,8 +15,8 @@ import urllib3
 
 from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, bounded_pool
 from ingest.adapters.redis.keys import NOTIFIED_PREFIX
+from ingest.insights.releases.detection import Release
 from ingest.querier.types import UnavailableError
-from ingest.releases.detection import Release
 from ingest.text.networks import NetworkBlocklist
 from ingest.text.urls import ServerUrl
 
@@ -152,7 +152,7 @@ def _failure(error: urllib3.exceptions.HTTPError) -> DeliveryResult:
 class RedisNotifiedReleases:
     """Tracks in Redis which releases have been announced.
 
-    Implements :class:`ingest.releases.notification.NotifiedReleases`.
+    Implements :class:`ingest.insights.releases.notification.NotifiedReleases`.
     """
 
     def __init__(self, client: redis.Redis) -> None:

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from ingest.adapters.catalogue.deletion_records import reopen_all_deletions
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_metrics import add_metric_blocks, remove_lost_metrics
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, RollupRecord
-from ingest.retention.plan import BlockState
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket

@@ -13,15 +13,15 @@ import redis
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.unreadable_blocks import clear_unreadable, note_unreadable, readable_rows, unreadable
-from ingest.compaction.plan import JobState
+from ingest.maintenance.compaction.plan import JobState
+from ingest.maintenance.retention.plan import BlockState
+from ingest.maintenance.verification.check_block import check_block
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord
-from ingest.retention.plan import BlockState
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
-from ingest.verification.check_block import check_block
 
 #: Average rate at which blocks that are still damaged are downloaded again, to bound the cost of a long outage.
 _RECHECK_BYTES_PER_SECOND: Final = 1 << 20

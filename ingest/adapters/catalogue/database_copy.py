@@ -16,10 +16,10 @@ from django.db.models import Sum
 from ingest.adapters.catalogue import postgresql_programs
 from ingest.adapters.catalogue.identity_records import has_data
 from ingest.adapters.db.database import database
-from ingest.backup.errors import BackupError
-from ingest.backup.folder import DATABASE_FILES
+from ingest.maintenance.backup.errors import BackupError
+from ingest.maintenance.backup.folder import DATABASE_FILES
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord
-from ingest.retention.plan import BlockState
 
 #: The states of blocks that queries read now or may read again later.
 _READABLE: Final = (BlockState.KEPT, BlockState.MARKED)

@@ -19,9 +19,9 @@ from django.db.models import F
 
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.db.database import database
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
 from ingest.operations.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Incident, Pairing
-from ingest.retention.plan import BlockState
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 

@@ -19,11 +19,11 @@ from ingest.adapters.catalogue.deletion_records import deletions_in, reopen_dele
 from ingest.adapters.catalogue.orm_metrics import add_metric_blocks
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import release_connection, renew, rows_of
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.deletions import Deletion

@@ -16,11 +16,11 @@ from ingest.adapters.catalogue.orm_metrics import metric_columns
 from ingest.adapters.catalogue.orm_rollups import stale_rollups, swap_rollups
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
-from ingest.compaction.plan import CompactionCandidate, JobState, PlannedJob, turn_ns
-from ingest.compaction.ports import Claim, CompactionDatabaseError, StaleJobError, StoredJob
-from ingest.compaction.rebuild import RolledUpBlock
+from ingest.maintenance.compaction.plan import CompactionCandidate, JobState, PlannedJob, turn_ns
+from ingest.maintenance.compaction.ports import Claim, CompactionDatabaseError, StaleJobError, StoredJob
+from ingest.maintenance.compaction.rebuild import RolledUpBlock
+from ingest.maintenance.retention.plan import BlockState, RetentionAction, step
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, ProfileDeletion, RollupRecord
-from ingest.retention.plan import BlockState, RetentionAction, step
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION

@@ -9,13 +9,13 @@ from ingest.adapters.catalogue.deletion_records import metric_deletions_in
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.retention_preview import limits_of_metrics
 from ingest.adapters.db.database import database, rows_of
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.limits import Limits
 from ingest.querier.ports import BlockTotals
 from ingest.querier.results_cache import Stored
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion

@@ -14,13 +14,13 @@ from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_in_force, too_old
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
+from ingest.maintenance.retention.plan import BlockState, CatalogueBlock
+from ingest.maintenance.retention.service import RetentionDatabaseError
 from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant, limit_value
 from ingest.operations.types import Actor
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
-from ingest.retention.plan import BlockState, CatalogueBlock
-from ingest.retention.service import RetentionDatabaseError
 from ingest.text.units import counted, shown_ns
 from ingest.time_units import NS_PER_MS
 

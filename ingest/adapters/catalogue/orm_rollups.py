@@ -12,14 +12,14 @@ from ingest.adapters.catalogue.deletion_records import dated_deletions
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database, rows_of
-from ingest.compaction.ports import CompactionDatabaseError
+from ingest.maintenance.compaction.ports import CompactionDatabaseError
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.querier.history import StoredRollup
 from ingest.querier.rollups import StoredFlameGraphs
 from ingest.querier.types import UnavailableError
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion

@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping, Sequence
 from ingest.adapters.catalogue.orm_catalogue import block_columns
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
+from ingest.maintenance.retention.plan import BlockState
+from ingest.maintenance.retention.service import RetentionDatabaseError
+from ingest.maintenance.verification.service import CatalogueRow
 from ingest.models import BlockRecord, MetricBlockRecord
-from ingest.retention.plan import BlockState
-from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.block.meta import BlockMeta
-from ingest.verification.service import CatalogueRow
 
 #: Columns that are compared with a block's meta.json. Earlier versions did not write the other columns, such as the
 #: level.

@@ -16,7 +16,7 @@ from django.db import connection
 from psycopg.conninfo import make_conninfo
 
 from ingest.adapters.db.database import database, rows_of
-from ingest.backup.errors import BackupError
+from ingest.maintenance.backup.errors import BackupError
 
 #: Where Debian and Red Hat install the programs of one major version.
 _VERSIONED_FOLDERS: Final = ("/usr/lib/postgresql/{major}/bin", "/usr/pgsql-{major}/bin")

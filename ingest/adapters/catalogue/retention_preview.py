@@ -14,11 +14,11 @@ from django.conf import settings
 from django.db.models import Count, Max, Min, Q, QuerySet, Sum
 
 from ingest.adapters.tenants import tenant_records
+from ingest.maintenance.retention.plan import BlockState, cutoff_ns
+from ingest.maintenance.retention.preview import Preview, Total
 from ingest.models import BlockRecord, MetricBlockRecord, Tenant
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of, rules_of_metrics
-from ingest.retention.plan import BlockState, cutoff_ns
-from ingest.retention.preview import Preview, Total
 from ingest.time_units import NS_PER_MS
 
 
@@ -58,7 +58,7 @@ def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
 
 def too_old(periods: Periods, now_ns: int) -> Q:
     """Return a filter for blocks that are older than their retention period. See
-    :func:`ingest.retention.plan.cutoff_ns`.
+    :func:`ingest.maintenance.retention.plan.cutoff_ns`.
     """
     if not periods.rules:
         return _before(periods.otherwise_ns, now_ns)

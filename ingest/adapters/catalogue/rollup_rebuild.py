@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ingest.adapters.catalogue.retention_preview import database_now_ns
-from ingest.compaction.rollups import rollups_folder
+from ingest.maintenance.compaction.rollups import rollups_folder
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, RollupRecord
-from ingest.retention.plan import BlockState
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError

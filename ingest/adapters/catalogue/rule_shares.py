@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from django.db.models import QuerySet
 
 from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_of_metrics
+from ingest.maintenance.retention.plan import BlockState, cutoff_ns
+from ingest.maintenance.retention.preview import RuleShare
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
-from ingest.retention.plan import BlockState, cutoff_ns
-from ingest.retention.preview import RuleShare
 from ingest.storage.block.series_list import ListedSeries, listed_series
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError

@@ -17,9 +17,9 @@ from django.conf import settings
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.redis.keys import UNREADABLE_KEY
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.operations.facts import DamagedBlock
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError

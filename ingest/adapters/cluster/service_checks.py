@@ -23,7 +23,7 @@ from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
 from ingest.adapters.tenants import tenant_records
-from ingest.compaction.plan import JobState
+from ingest.maintenance.compaction.plan import JobState
 from ingest.operations.causes import damaged_blocks_cause
 from ingest.operations.facts import StorageFacts
 from ingest.operations.health import WAIT_SECONDS

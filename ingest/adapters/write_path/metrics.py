@@ -12,13 +12,13 @@ from functools import cache
 from prometheus_client import Counter, Gauge
 
 from ingest.adapters.read_path.workers import ReadOutcome
-from ingest.compaction.plan import JobState
-from ingest.compaction.ports import StoredJob
-from ingest.compaction.worker import JobResult
 from ingest.distributor.reroute import QueueOutcome
 from ingest.ingester.service import IngesterStatus
+from ingest.maintenance.compaction.plan import JobState
+from ingest.maintenance.compaction.ports import StoredJob
+from ingest.maintenance.compaction.worker import JobResult
+from ingest.maintenance.retention.service import RetentionResult
 from ingest.profiles.record.acks import AckCode
-from ingest.retention.service import RetentionResult
 from ingest.storage.block.shipper import UploadStats
 
 _RECORDS = Counter("phlare_ingester_records", "Push records processed, by result.", ["ingester", "answer"])

@@ -23,7 +23,7 @@ from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
 #: Module prefixes of the views that render HTML pages. The admin's views wrap Django's.
-_PAGES = ("ingest.ui.", "ingest.admin_pages.", "unfold.", "django.")
+_PAGES = ("ingest.ui.", "unfold.", "django.")
 
 View = TypeVar("View", bound=Callable[..., Any])
 

@@ -8,8 +8,8 @@ from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete, matchers_of, range_ms, span, typed
 from ingest.api.mcp.text import TextBuilder, shown
-from ingest.calls.reader import names_one_service
-from ingest.calls.rows import MEAN_TITLES, ROUGH_NOTE
+from ingest.insights.calls.reader import names_one_service
+from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.text.units import share

@@ -19,12 +19,12 @@ from ingest.api.mcp.arguments import (
     typed,
 )
 from ingest.api.mcp.text import TextBuilder, shown
+from ingest.insights.releases.analysis.comparison import FunctionChange
+from ingest.insights.releases.analysis.summary import caveat, summary_lines
+from ingest.insights.releases.analysis.upgrades import describe_upgrades
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.releases.analysis.comparison import FunctionChange
-from ingest.releases.analysis.summary import caveat, summary_lines
-from ingest.releases.analysis.upgrades import describe_upgrades
 from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.

@@ -10,12 +10,12 @@ from msgspec import Meta
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.api.rest.attention import attention_document
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.documents import endpoints_document, lines_document, read_service, run_document
+from ingest.insights.service_stats.scope import ComparedService
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.service_stats.activity import aligned
-from ingest.service_stats.documents import endpoints_document, lines_document, read_service, run_document
-from ingest.service_stats.scope import ComparedService
 from ingest.text.service_lines import endpoint_lines, finding_lines, line_table_lines
 from ingest.wiring.calls import get_page_reader
 

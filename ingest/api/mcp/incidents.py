@@ -9,8 +9,8 @@ from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, complete, matchers_of, range_ms
 from ingest.api.mcp.text import TextBuilder, shown
-from ingest.incidents.documents import deaths_document, running_document, runs_document
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.process_state.documents import deaths_document, running_document, runs_document
+from ingest.insights.process_state.reader import IncidentReader
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.types import Selection
 from ingest.text.incident_lines import death_lines, run_lines, running_lines

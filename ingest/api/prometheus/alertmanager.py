@@ -14,7 +14,7 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.access.types import Principal
-from ingest.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, parse_config
+from ingest.alerting.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, parse_config
 from ingest.api.access.credentials import actor_in, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body

@@ -13,6 +13,19 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
+from ingest.alerting.rules.alerts import Alert, AlertState
+from ingest.alerting.rules.evaluation import RuleState, lag_ms
+from ingest.alerting.rules.groups import (
+    MAX_CHARS,
+    Group,
+    InvalidRulesError,
+    Rule,
+    group_document,
+    parse_groups,
+    yaml_text,
+)
+from ingest.alerting.rules.payloads import explore_path, timestamp
+from ingest.alerting.rules.template_functions import shown
 from ingest.api.access.credentials import actor_in
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
@@ -22,11 +35,6 @@ from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
-from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.evaluation import RuleState, lag_ms
-from ingest.rules.groups import MAX_CHARS, Group, InvalidRulesError, Rule, group_document, parse_groups, yaml_text
-from ingest.rules.payloads import explore_path, timestamp
-from ingest.rules.template_functions import shown
 from ingest.wiring.rules import (
     delete_groups,
     groups_of,

@@ -10,13 +10,13 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
+from ingest.alerting.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
+from ingest.alerting.rules.payloads import explore_path
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.silences import SilenceResponse, silence_document
 from ingest.api.rest.view import ApiView
-from ingest.rules.alert_groups import ActiveAlert, AlertGroup, common_pairs
-from ingest.rules.payloads import explore_path
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.rules import shown_tenant
 

@@ -12,7 +12,7 @@ from rest_framework.request import Request
 from ingest.api.access.credentials import caller_of
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import Finding, FindingKind
 from ingest.wiring.findings import get_attention
 
 

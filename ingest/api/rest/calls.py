@@ -13,9 +13,9 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.measures import mean_fields
 from ingest.api.rest.releases import ReleaseResponse
 from ingest.api.rest.view import ApiView
-from ingest.calls.reader import names_one_service
-from ingest.calls.rows import CostVerdict
-from ingest.calls.series import CallSource
+from ingest.insights.calls.reader import names_one_service
+from ingest.insights.calls.rows import CostVerdict
+from ingest.insights.calls.series import CallSource
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection

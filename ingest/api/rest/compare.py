@@ -15,10 +15,10 @@ from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.measures import change_fields, mean_fields
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
+from ingest.insights.releases.analysis.comparison import ChangeKind, ComparisonVerdict
+from ingest.insights.releases.analysis.documents import comparison_document
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.querier.types import Selection
-from ingest.releases.analysis.comparison import ChangeKind, ComparisonVerdict
-from ingest.releases.analysis.documents import comparison_document
-from ingest.releases.function_comparer import FunctionComparer
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_comparer
 

@@ -13,10 +13,16 @@ from rest_framework.request import Request
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.measures import mean_fields
 from ingest.api.rest.view import ApiView
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.documents import (
+    Document,
+    endpoints_document,
+    lines_document,
+    read_service,
+    run_document,
+)
+from ingest.insights.service_stats.scope import ComparedService
 from ingest.querier.types import Selection
-from ingest.service_stats.activity import aligned
-from ingest.service_stats.documents import Document, endpoints_document, lines_document, read_service, run_document
-from ingest.service_stats.scope import ComparedService
 from ingest.wiring.calls import get_page_reader
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}

@@ -12,8 +12,8 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
-from ingest.incidents.documents import Document, deaths_document, running_document, runs_document
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.process_state.documents import Document, deaths_document, running_document, runs_document
+from ingest.insights.process_state.reader import IncidentReader
 from ingest.querier.query_log import QueryLog
 from ingest.querier.types import Selection
 from ingest.wiring import processes

@@ -11,7 +11,7 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
-from ingest.service_stats.overview import ServiceUsage, overview
+from ingest.insights.service_stats.overview import ServiceUsage, overview
 from ingest.wiring import processes
 
 

@@ -11,8 +11,8 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
+from ingest.insights.releases.detection import Release
 from ingest.querier.types import QueryResult, Selection, SourceReport
-from ingest.releases.detection import Release
 from ingest.wiring import processes
 
 

@@ -23,15 +23,15 @@ from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import ChoiceField
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView
+from ingest.insights.reports import markdown
+from ingest.insights.reports.comparison_document import comparison_document
+from ingest.insights.reports.document import Document
+from ingest.insights.reports.report_document import report_document
+from ingest.insights.reports.weekly import message_of
+from ingest.insights.reports.wording import Style, visible
+from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import Selection
-from ingest.reports import markdown
-from ingest.reports.comparison_document import comparison_document
-from ingest.reports.document import Document
-from ingest.reports.report_document import report_document
-from ingest.reports.weekly import message_of
-from ingest.reports.wording import Style, visible
-from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
 from ingest.wiring.reports import get_explanation, get_report, get_style
 

@@ -11,6 +11,7 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
+from ingest.alerting.rules.silences import Silence
 from ingest.api.access.credentials import actor_in
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_responses import json_response
@@ -20,7 +21,6 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.rules.silences import Silence
 from ingest.time_units import MS_PER_DAY
 from ingest.wiring import silences
 

@@ -11,9 +11,9 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.backup.errors import BackupError
-from ingest.backup.service import back_up
 from ingest.cli.output import printable
+from ingest.maintenance.backup.errors import BackupError
+from ingest.maintenance.backup.service import back_up
 from ingest.management.operator_name import operator_name
 from ingest.management.progress import show_progress
 from ingest.operations.types import Actor

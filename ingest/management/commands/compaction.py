@@ -9,7 +9,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
-from ingest.compaction.ports import CompactionDatabaseError
+from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import IncidentError
 from ingest.storage.files.errors import StorageError

@@ -14,9 +14,9 @@ from django.db import DatabaseError
 from tqdm import tqdm
 
 from ingest.cli.output import printable
-from ingest.importing.discovery import DiscoveredSources
-from ingest.importing.service import Importer, Receipt
-from ingest.importing.source import UnreadableSourceError
+from ingest.maintenance.importing.discovery import DiscoveredSources
+from ingest.maintenance.importing.service import Importer, Receipt
+from ingest.maintenance.importing.source import UnreadableSourceError
 from ingest.management.examples import CommandWithExamples
 from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT

@@ -17,10 +17,10 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.identity_records import bucket_identity
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.backup.errors import BackupError
-from ingest.backup.folder import SETTINGS_FILE
-from ingest.backup.restore import RestoreResult, RestoreTarget, restore, restore_database
 from ingest.cli.output import printable
+from ingest.maintenance.backup.errors import BackupError
+from ingest.maintenance.backup.folder import SETTINGS_FILE
+from ingest.maintenance.backup.restore import RestoreResult, RestoreTarget, restore, restore_database
 from ingest.management.progress import show_progress
 from ingest.management.typed_options import whole_number
 from ingest.storage.files.errors import StorageError

@@ -14,10 +14,10 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.retention_preview import limits_in_force, previews, tenants_with_blocks
 from ingest.adapters.catalogue.rule_shares import rule_shares
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.maintenance.retention.preview import PERIOD, RULES, sentences
 from ingest.management.examples import CommandWithExamples
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
 from ingest.profiles.tenant_limits.limit_table import InvalidLimit, LimitInfo, format_limit, parse_limit
-from ingest.retention.preview import PERIOD, RULES, sentences
 from ingest.storage.files.errors import StorageError
 
 _EXAMPLES = """

@@ -15,6 +15,7 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
 from ingest.adapters.alerting.receiver_records import ReceiverState
+from ingest.alerting.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.operations.types import Actor
@@ -22,7 +23,6 @@ from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
-from ingest.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
 from ingest.text.units import counted
 from ingest.wiring.receivers import find_receiver, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant

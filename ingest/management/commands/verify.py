@@ -9,11 +9,11 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
 from ingest.cli.output import json_text, printable
+from ingest.maintenance.retention.service import RetentionDatabaseError
+from ingest.maintenance.verification.findings import BlockProblem, BlockProblemKind
 from ingest.operations.identity import IncidentError
-from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, quantity
-from ingest.verification.findings import BlockProblem, BlockProblemKind
 from ingest.wiring.verification import get_verifier, report_damage
 
 #: Exit codes: problems were found; verification could not be completed.

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ingest.adapters.alerting import attention_records
-from ingest.findings.findings import Finding, FindingKind
-from ingest.findings.watch import AttentionState
+from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.watch import AttentionState
 from tests.django.access.conftest import Site
 from tests.support.site.routes import Persona
 

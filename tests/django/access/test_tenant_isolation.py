@@ -25,7 +25,8 @@ from django.test import Client
 from ingest.access.types import Role
 from ingest.adapters.alerting.rule_records import save_groups
 from ingest.adapters.tenants.orm_page_settings import OrmPageSettings
-from ingest.alertmanager.config import parse_config
+from ingest.alerting.alertmanager.config import parse_config
+from ingest.alerting.rules.groups import parse_group
 from ingest.api.documentation import document
 from ingest.api.push_application import PushApplication
 from ingest.api.rpc.codec import Codec
@@ -36,7 +37,6 @@ from ingest.debuginfo.uploads import Offer
 from ingest.inbox.types import Cause
 from ingest.models import AlertmanagerRecord, Membership, TenantReceiver
 from ingest.profiles.elf import MAGIC
-from ingest.rules.groups import parse_group
 from ingest.saved_items import Setting
 from ingest.wiring import processes
 from tests.django.access.conftest import BY, Site

@@ -14,11 +14,11 @@ from ingest.access.types import AccessAction, Scope
 from ingest.adapters.alerting.rule_records import save_groups
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.tenant_records import save_tenant
+from ingest.alerting.rules.groups import Group
 from ingest.inbox.types import HourCount
 from ingest.models import ApiToken, BlockRecord, Membership, ProfileDeletion, Tenant
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.rules.groups import Group
 from ingest.wiring import processes
 from ingest.wiring.access import create_token, unsaved_token
 from tests.django.ui.test_pages import FixedRingView, ring_of

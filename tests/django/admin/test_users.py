@@ -8,8 +8,8 @@ import pytest
 from django.contrib.auth.models import Group, Permission, User
 from django.test import Client
 
-from ingest.admin_pages.users import USEFUL_PERMISSIONS
 from ingest.models import AuditEntry, Membership
+from ingest.ui.admin.users import USEFUL_PERMISSIONS
 from tests.django.admin.conftest import Admin, staff_with
 
 USERS = "/admin/auth/user/"

@@ -17,8 +17,7 @@ from django.core.exceptions import ValidationError
 from django.core.management import CommandError, call_command
 from django.http import HttpResponse
 
-from ingest.admin_pages.limit_fields import LimitField
-from ingest.admin_pages.time_fields import SplitTimestampField, TimestampField
+from ingest.alerting.rules.groups import InvalidRulesError, parse_group
 from ingest.api.mcp.arguments import ToolArguments, ToolError, range_ms
 from ingest.api.mcp.toolbox import read_arguments
 from ingest.cli.query import earlier, query, top
@@ -29,8 +28,9 @@ from ingest.profiles.labels.relabel_text import parse_rules
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.rules.groups import InvalidRulesError, parse_group
 from ingest.text.units import parse_period
+from ingest.ui.admin.limit_fields import LimitField
+from ingest.ui.admin.time_fields import SplitTimestampField, TimestampField
 from phlareweb.config.env import Environment
 from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import ingest

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from django.core.management import call_command
 
-from ingest.rules.groups import Rule, parse_file
+from ingest.alerting.rules.groups import Rule, parse_file
 from ingest.wiring.rules import groups_of
 from tests.django.api.conftest import Site
 

@@ -12,10 +12,10 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import UnavailableError
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
 
 pytestmark = pytest.mark.django_db

@@ -16,8 +16,8 @@ from django.forms.models import model_to_dict
 from ingest.adapters.catalogue.catalogue_rebuild import RebuildResult, add_unlisted, rebuild_catalogue
 from ingest.adapters.catalogue.identity_records import advance_sequence
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
-from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import BucketError

@@ -12,12 +12,12 @@ import pytest
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.orm_retention import OrmRetention
-from ingest.compaction.plan import PlanLimits
-from ingest.compaction.planner import Planner
-from ingest.compaction.ports import CompactionCatalogue, LocalSource, Merger
-from ingest.compaction.worker import Compactor, JobResult, Scratch
+from ingest.maintenance.compaction.plan import PlanLimits
+from ingest.maintenance.compaction.planner import Planner
+from ingest.maintenance.compaction.ports import CompactionCatalogue, LocalSource, Merger
+from ingest.maintenance.compaction.worker import Compactor, JobResult, Scratch
+from ingest.maintenance.retention.service import Retention
 from ingest.models import BlockRecord
-from ingest.retention.service import Retention
 from ingest.storage.block.meta import COMPACTED, FORMATS, BlockFile, BlockMeta, BlockStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys

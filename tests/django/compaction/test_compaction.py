@@ -14,9 +14,9 @@ import pytest
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, MAX_FAILURES
-from ingest.compaction.plan import HOURS_STAY_NS, PlanLimits
-from ingest.compaction.planner import Planner
-from ingest.compaction.ports import Claim, CompactionDatabaseError, LocalSource
+from ingest.maintenance.compaction.plan import HOURS_STAY_NS, PlanLimits
+from ingest.maintenance.compaction.planner import Planner
+from ingest.maintenance.compaction.ports import Claim, CompactionDatabaseError, LocalSource
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta

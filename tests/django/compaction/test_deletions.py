@@ -13,7 +13,7 @@ from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.deletion_records import deletions_in, new_deletion, save_deletion
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_retention import OrmRetention
-from ingest.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.models import AuditEntry, BlockRecord, ProfileDeletion
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import Matcher, parse_selector

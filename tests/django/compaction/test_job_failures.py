@@ -16,7 +16,7 @@ import pytest
 from django.db import transaction
 
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
-from ingest.compaction.ports import Claim, LocalSource
+from ingest.maintenance.compaction.ports import Claim, LocalSource
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import BucketError

@@ -16,14 +16,14 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import OrmMetricCompaction
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention, OrmMetrics
 from ingest.adapters.catalogue.rule_shares import rule_shares
-from ingest.compaction.merger import BlockMerger
-from ingest.compaction.worker import Compactor, JobResult, Scratch
+from ingest.maintenance.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.worker import Compactor, JobResult, Scratch
+from ingest.maintenance.retention.service import Retention
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.query_executor.messages import ReadOp, ReadRequest, distinct_labels
 from ingest.query_executor.samples import execute_sample_read
-from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity

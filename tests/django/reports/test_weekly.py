@@ -13,11 +13,11 @@ import pytest
 from django.conf import settings as current
 
 from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.insights.reports.report import Report
+from ingest.insights.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
+from ingest.insights.service_stats.usage import Period
 from ingest.models import BlockRecord
 from ingest.querier.types import UnavailableError
-from ingest.reports.report import Report
-from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
-from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes
 from ingest.wiring.reports import send_weekly

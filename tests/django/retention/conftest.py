@@ -10,9 +10,9 @@ import pytest
 
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.maintenance.retention.service import Retention, RetentionResult
 from ingest.models import BlockRecord, Tenant, column_value
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.retention.service import Retention, RetentionResult
 from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.retention.service import Retention
+from ingest.maintenance.retention.service import Retention
 from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, meta
 
 

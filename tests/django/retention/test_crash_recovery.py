@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from ingest.maintenance.retention.plan import BlockState, CatalogueBlock
+from ingest.maintenance.retention.service import Retention, RetentionDatabaseError
 from ingest.models import BlockRecord
-from ingest.retention.plan import BlockState, CatalogueBlock
-from ingest.retention.service import Retention, RetentionDatabaseError
 from ingest.storage.files.errors import BucketError
 from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, folder_of, meta
 from tests.support.storage.memory_bucket import MemoryBucket

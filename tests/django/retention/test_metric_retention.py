@@ -11,8 +11,8 @@ import pytest
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention, OrmMetrics
+from ingest.maintenance.retention.service import Retention
 from ingest.models import MetricBlockRecord
-from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity

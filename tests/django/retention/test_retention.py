@@ -11,11 +11,11 @@ from django.test import override_settings
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.maintenance.retention.plan import BlockState, CatalogueBlock, RetentionAction, StateDelays, plan_retention
+from ingest.maintenance.retention.service import ClockSkewError, RetentionResult
 from ingest.models import AuditEntry, BlockRecord
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.retention_rules import periods_of
-from ingest.retention.plan import BlockState, CatalogueBlock, RetentionAction, StateDelays, plan_retention
-from ingest.retention.service import ClockSkewError, RetentionResult
 from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, START_NS, Scene, folder_of, meta
 
 THIRTY_DAYS = 30 * DAY_NS

@@ -12,7 +12,7 @@ from django.core.management import call_command
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_retention import OrmRetention
-from ingest.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.management.commands import retention as command
 from ingest.models import BlockRecord
 from ingest.storage.block.meta import FORMATS

@@ -10,10 +10,10 @@ from django.test import override_settings
 from django.test.utils import CaptureQueriesContext
 
 from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.retention_rules import Periods, periods_of
-from ingest.retention.plan import BlockState
 from tests.django.retention.conftest import DAY_NS, START_NS, Scene, meta
 
 

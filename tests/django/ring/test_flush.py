@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingest.backup.errors import BackupError
+from ingest.maintenance.backup.errors import BackupError
 from ingest.operations.types import ActionOutcome, ActionResult, Actor
 from ingest.wiring import backup, operations, processes
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot

@@ -14,12 +14,13 @@ from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.adapters.read_path.block_cache import BlockCache
-from ingest.compaction import rollups as making
-from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import PlanLimits
-from ingest.compaction.planner import Planner
-from ingest.compaction.rollups import rollups_folder
-from ingest.compaction.worker import Compactor, Scratch
+from ingest.maintenance.compaction import rollups as making
+from ingest.maintenance.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.plan import PlanLimits
+from ingest.maintenance.compaction.planner import Planner
+from ingest.maintenance.compaction.rollups import rollups_folder
+from ingest.maintenance.compaction.worker import Compactor, Scratch
+from ingest.maintenance.retention.service import Retention
 from ingest.models import Tenant, column_value
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.profile_type import parse_profile_type
@@ -35,7 +36,6 @@ from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
-from ingest.retention.service import Retention
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.fs import escape_component
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR

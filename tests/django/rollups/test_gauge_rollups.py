@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from ingest.compaction.rebuild import MAX_REBUILDS
+from ingest.maintenance.compaction.rebuild import MAX_REBUILDS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType

@@ -9,8 +9,8 @@ import pytest
 from django.test import Client
 
 from ingest.adapters.alerting import attention_records
-from ingest.findings.findings import Finding, FindingKind, Sparkline
-from ingest.findings.watch import AttentionState
+from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
+from ingest.insights.findings.watch import AttentionState
 from ingest.wiring import processes
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import FixedInbox, default_settings

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ingest.insights.service_stats.stack_costs import CostKind, StackCost
 from ingest.profiles.stacks.call_sites import NO_SITE
-from ingest.service_stats.stack_costs import CostKind, StackCost
 from ingest.ui.figures import shown_duration
 from ingest.ui.line_table import LineTable
 

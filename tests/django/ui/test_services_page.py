@@ -14,7 +14,7 @@ from ingest.ui.time_zone import COOKIE
 from ingest.wiring import processes
 from tests.support.querying.memory_sources import NOW_MS
 from tests.support.site.fakes import FixedInbox, default_settings
-from tests.unit.service_stats.test_overview import START_MS, Fleet, rolled_back
+from tests.unit.insights.service_stats.test_overview import START_MS, Fleet, rolled_back
 
 pytestmark = pytest.mark.django_db
 

@@ -16,15 +16,15 @@ from django.core.management.base import CommandError
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_verification import OrmVerification, described
 from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
+from ingest.maintenance.retention.plan import BlockState, StateDelays
+from ingest.maintenance.verification.service import Verifier
 from ingest.management.commands import verify
 from ingest.models import BlockRecord
-from ingest.retention.plan import BlockState, StateDelays
 from ingest.storage.block.reader import read_meta
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import BucketError
 from ingest.storage.metrics.block import write_samples
-from ingest.verification.service import Verifier
 from tests.support.archive.stored import merge, profile, upload
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.remote_write import named

@@ -18,7 +18,7 @@ from django.test import override_settings
 
 from ingest import tasks
 from ingest.adapters.redis.keys import GENERAL_QUEUE
-from ingest.compaction.rollups import RollupBuilder
+from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.models import CompactionJob
 from ingest.wiring import catalogue, compaction, installation
 from ingest.wiring.once import override

@@ -19,8 +19,8 @@ from structlog.testing import capture_logs
 from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind
 from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
-from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.notifier import AlertOrigin
+from ingest.alerting.rules.alerts import Alert, AlertState
+from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.text.networks import parse_blocklist
 from ingest.wiring import processes, receivers
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving

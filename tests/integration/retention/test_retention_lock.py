@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from ingest.adapters.redis.keys import RETENTION_KEY
-from ingest.retention.service import RetentionResult
+from ingest.maintenance.retention.service import RetentionResult
 from ingest.wiring import processes, retention
 from tests.integration.ring.conftest import Server
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from ingest.insights.releases.function_comparer import FunctionComparer
+from ingest.insights.reports.report import Report, Reporter
+from ingest.insights.service_stats.usage import Period
 from ingest.profiles.labels.labels import row_labels
-from ingest.releases.function_comparer import FunctionComparer
-from ingest.reports.report import Report, Reporter
-from ingest.service_stats.usage import Period
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.site.fakes import MemoryQuerier, Row

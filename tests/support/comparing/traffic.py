@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from ingest.calls.reader import CallReader
+from ingest.insights.calls.reader import CallReader
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels
 from ingest.profiles.limits import Limits

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ingest.findings.change_points import duration_rise, failure_rise
-from ingest.findings.thresholds import RISE_MINUTES
+from ingest.insights.findings.change_points import duration_rise, failure_rise
+from ingest.insights.findings.thresholds import RISE_MINUTES
 
 DAY_MINUTES = 1440
 

@@ -12,10 +12,10 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.findings.hours import Hours
-from ingest.findings.leaks import find_leaks
-from ingest.findings.load import HOURS_OF_WEEK, unusual
-from ingest.findings.thresholds import GROWTH_HOURS, WEEKS
+from ingest.insights.findings.hours import Hours
+from ingest.insights.findings.leaks import find_leaks
+from ingest.insights.findings.load import HOURS_OF_WEEK, unusual
+from ingest.insights.findings.thresholds import GROWTH_HOURS, WEEKS
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
 from ingest.time_units import MS_PER_HOUR

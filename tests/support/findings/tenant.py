@@ -7,15 +7,15 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import cast
 
-from ingest.calls.kinds import CallKinds
-from ingest.findings.findings import Finding
-from ingest.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.releases.detection import Releases
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.history import FunctionHistory, History, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.releases.detection import Releases
 from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.limits import Limits
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
@@ -19,7 +20,6 @@ from ingest.query_executor.messages import (
     encode_reply,
     encode_request,
 )
-from ingest.releases.function_comparer import FunctionComparer
 from ingest.storage.head.head import Head
 from tests.support.storage.pushes import Group, push
 

@@ -17,14 +17,15 @@ from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.adapters.read_path.block_cache import BlockCache
-from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import PlanLimits
-from ingest.compaction.planner import Planner
-from ingest.compaction.rollups import RollupBuilder, rollups_folder
-from ingest.compaction.worker import Compactor, Scratch
 from ingest.ingester.committer import Committer
 from ingest.ingester.maintenance import Maintenance, MaintenanceConfig
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.maintenance.compaction.merger import BlockMerger
+from ingest.maintenance.compaction.plan import PlanLimits
+from ingest.maintenance.compaction.planner import Planner
+from ingest.maintenance.compaction.rollups import RollupBuilder, rollups_folder
+from ingest.maintenance.compaction.worker import Compactor, Scratch
+from ingest.maintenance.retention.service import Retention
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import AckCode
@@ -36,7 +37,6 @@ from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.slices import joined, sliced
-from ingest.retention.service import Retention
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import DISK, Files, escape_component
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR

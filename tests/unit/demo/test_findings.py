@@ -7,17 +7,17 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from ingest.calls.kinds import CallKinds
-from ingest.calls.reader import CallReader
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
-from ingest.findings.memory import MemoryCheck
-from ingest.findings.releases import judge_releases
-from ingest.findings.rises import RiseCheck, rise_findings
-from ingest.findings.stalls import StallCheck
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.findings.memory import MemoryCheck
+from ingest.insights.findings.releases import judge_releases
+from ingest.insights.findings.rises import RiseCheck, rise_findings
+from ingest.insights.findings.stalls import StallCheck
+from ingest.insights.releases.comparer import PerCallComparer
+from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
-from ingest.releases.comparer import PerCallComparer
-from ingest.releases.detection import Releases
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from ingest.incidents.history import DurationHistory
-from ingest.incidents.metrics import IncidentMetrics
-from ingest.incidents.reader import IncidentReader
+from ingest.insights.process_state.history import DurationHistory
+from ingest.insights.process_state.metrics import IncidentMetrics
+from ingest.insights.process_state.reader import IncidentReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Evaluator, Range

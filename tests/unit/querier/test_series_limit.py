@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
+from ingest.alerting.rules.shared_reads import SharedReads
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
@@ -34,7 +35,6 @@ from ingest.query_executor.messages import (
     u64_bytes,
 )
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
-from ingest.rules.shared_reads import SharedReads
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.head.head import Head

@@ -8,6 +8,7 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
+from ingest.maintenance.verification.check_block import check_block
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.storage.block import stack_totals, symbol_groups
@@ -16,7 +17,6 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.merge.compact import compact
 from ingest.time_units import NS_PER_HOUR
-from ingest.verification.check_block import check_block
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.damaged_pages import damage_pages
 from tests.support.storage.merging import block_of, ulids

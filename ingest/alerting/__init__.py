@@ -1,0 +1,1 @@
+"""Rules, their notifications, and the tenants' Alertmanagers."""

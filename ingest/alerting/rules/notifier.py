@@ -1,0 +1,220 @@
+"""Sends due notifications to alert receivers.
+
+Each receiver has its own thread, so a receiver that hangs blocks neither the other receivers nor rule evaluation.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import msgspec
+import structlog
+
+from ingest.alerting.rules.alerts import NEVER_NOTIFY, Alert, AlertState, is_due, with_notification
+from ingest.alerting.rules.evaluation import RuleState, States
+from ingest.alerting.rules.silences import Silence, silence_of
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class AlertOrigin:
+    """Information about a rule group that notifications need for their links and expiry times."""
+
+    site: str  #: external URL; empty = no links
+    tenant: str  #: tenant parameter for links; empty in single-tenant mode
+    every_ms: int  #: the group's evaluation interval
+
+
+class ReceiverUnavailableError(Exception):
+    """A receiver is temporarily unavailable, as opposed to rejecting one particular notification."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receiver:
+    """A receiver of alerts."""
+
+    name: str
+    again_ms: int | None  #: resend interval; None = send once
+    #: Sends one rule's alerts at the given time, and returns whether they were accepted. Raises
+    #: ReceiverUnavailableError.
+    send: Callable[[AlertOrigin, Sequence[Alert], int], bool]
+    #: Returns the silences that apply to this receiver.
+    silences: Callable[[AlertOrigin], Sequence[Silence]] = lambda _: ()
+
+
+class StateStore(Protocol):
+    """Persists the notification state of one group."""
+
+    def is_latest(self) -> bool:
+        """Return False if the group has been evaluated again in the meantime, which makes these
+        notifications obsolete.
+        """
+
+    def keep(self, states: States) -> None:
+        """Save the states, including which notifications the receivers accepted."""
+
+    def try_again(self) -> None:
+        """Schedule the group to run again soon, because a receiver was not notified."""
+
+
+class PendingNotifications:
+    """The rule states from one evaluation of a group. They also record the notifications that receivers accepted."""
+
+    def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
+        self.keeper = keeper
+        self._origin = origin
+        self._states = dict(states)
+        self._now_ms = now_ms
+        self._lock = threading.Lock()
+
+    def is_for(self, receiver: Receiver) -> bool:
+        """Return whether any notification is due for the receiver."""
+        return any(any(self._due(state, receiver)) for state in self._states.values())
+
+    def tell(self, receiver: Receiver) -> None:
+        """Send the due notifications to a receiver. A rejected notification does not stop the others.
+
+        A silenced alert stays due while it fires, and is sent if it outlasts its silence. Raises
+        ReceiverUnavailableError.
+        """
+        if not self.keeper.is_latest():
+            return
+        silences = receiver.silences(self._origin)
+        delivered: dict[str, Sequence[bool]] = {}
+        try:
+            for key, state in list(self._states.items()):
+                chosen, settled = [], []
+                for alert, is_wanted in zip(state.alerts, self._due(state, receiver), strict=True):
+                    is_sent = is_wanted and not _is_silenced(alert, receiver.name, silences)
+                    chosen += [alert] if is_sent else []
+                    settled.append(is_sent or (is_wanted and alert.state is AlertState.RESOLVED))
+                if any(settled) and (not chosen or receiver.send(self._origin, chosen, self._now_ms)):
+                    delivered[key] = settled
+        finally:
+            if delivered:
+                self._save_delivered(delivered, receiver.name)
+
+    def _save_delivered(self, delivered: Mapping[str, Sequence[bool]], receiver: str) -> None:
+        with self._lock:  # other receivers' threads update the same states
+            for key, due in delivered.items():
+                self._states[key] = _mark_notified(self._states[key], due, receiver, self._now_ms)
+            self.keeper.keep(self._states)
+
+    def _due(self, state: RuleState, receiver: Receiver) -> Sequence[bool]:
+        return [is_due(alert, receiver.name, self._now_ms, receiver.again_ms) for alert in state.alerts]
+
+
+class Notifier:
+    """Sends notifications to one receiver from a background thread.
+
+    If the receiver is unavailable, queued notifications are dropped. Dropped notifications are sent again after the
+    next evaluation of their rule group.
+    """
+
+    def __init__(self, receiver: Receiver) -> None:
+        self.receiver = receiver
+        self._waiting: dict[int, PendingNotifications] = {}
+        self._is_closed = False
+        self._changed = threading.Condition()
+        threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
+
+    def take(self, group: int, pending: PendingNotifications) -> None:
+        """Queue a group's notifications, replacing any that are still queued for that group."""
+        if not pending.is_for(self.receiver):
+            return
+        with self._changed:
+            self._waiting[group] = pending
+            self._changed.notify()
+
+    def close(self) -> None:
+        """Drop the queued notifications and end the thread."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+
+    def _run(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._waiting or self._is_closed)
+                if self._is_closed:
+                    return
+                pending = self._waiting.pop(next(iter(self._waiting)))
+            try:
+                pending.tell(self.receiver)
+            except ReceiverUnavailableError:
+                self._leave(pending)
+            except Exception:  # this is the receiver's only thread, so it must survive for the next group
+                log.exception("alerts_not_told", receiver=self.receiver.name)
+
+    def _leave(self, pending: PendingNotifications) -> None:
+        with self._changed:
+            left = [pending, *self._waiting.values()]
+            self._waiting.clear()
+        for one in left:
+            one.keeper.try_again()
+
+
+class TenantNotifiers:
+    """The notifiers of receivers that are added and deleted while the process runs. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._running: dict[str, dict[str, Notifier]] = {}
+        self._lock = threading.Lock()
+
+    def of(self, tenant: str, receivers: Iterable[Receiver]) -> list[Notifier]:
+        """Return a notifier for each of the tenant's current receivers, and close those of its former receivers."""
+        with self._lock:
+            former = self._running.get(tenant, {})
+            self._running[tenant] = {
+                one.name: former.pop(one.name) if one.name in former else Notifier(one) for one in receivers
+            }
+            for notifier in former.values():
+                notifier.close()
+            return list(self._running[tenant].values())
+
+
+def is_known(states: States, receivers: Iterable[str]) -> bool:
+    """Return whether every receiver has been notified of the current state of every alert."""
+    names = list(receivers)
+    alerts = [alert for state in states.values() for alert in state.alerts]
+    return not any(is_due(alert, name, 0, None) for alert in alerts for name in names)
+
+
+def firing_alerts(groups: Iterable[States], name: str, receiver: str, silences: Sequence[Silence]) -> list[Alert]:
+    """Return the firing alerts called ``name`` in all rules of ``groups``, except those withheld from ``receiver``.
+
+    A silence does not hide an alert that the receiver has seen fire, because the receiver would take it as resolved.
+    """
+    alerts = (alert for states in groups for state in states.values() for alert in state.alerts)
+    return [
+        alert
+        for alert in alerts
+        if alert.state is AlertState.FIRING
+        and ("alertname", name) in alert.labels
+        and NEVER_NOTIFY not in alert.labels
+        and (_has_seen_firing(alert, receiver) or silence_of(alert.labels, silences) is None)
+    ]
+
+
+def _has_seen_firing(alert: Alert, receiver: str) -> bool:
+    last = alert.told.get(receiver)
+    return last is not None and last.state is AlertState.FIRING
+
+
+def _is_silenced(alert: Alert, receiver: str, silences: Sequence[Silence]) -> bool:
+    """Return whether a silence suppresses the notification. A receiver that saw an alert fire also sees it resolve."""
+    if alert.state is AlertState.RESOLVED and _has_seen_firing(alert, receiver):
+        return False
+    return silence_of(alert.labels, silences) is not None
+
+
+def _mark_notified(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:
+    alerts = (
+        with_notification(alert, receiver, now_ms) if is_chosen else alert
+        for alert, is_chosen in zip(state.alerts, due, strict=True)
+    )
+    return msgspec.structs.replace(state, alerts=tuple(alerts))

@@ -1,7 +1,0 @@
-"""The model of calls: requests and runs of tasks.
-
-``measures`` is the table of what is measured per call. :class:`~ingest.calls.summary.CallSummary` holds the measures of
-some calls as numbers, and :class:`~ingest.calls.totals.CallTotals` as arrays. :class:`~ingest.calls.reader.CallReader`
-reads both, for pages, reports, findings, verdicts and APIs. ``measures``, ``summary`` and ``rows`` need only the
-standard library, because ``phlare`` uses them too.
-"""

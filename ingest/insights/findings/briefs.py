@@ -1,0 +1,62 @@
+"""The short forms in which the home page's rows show a change and its cause."""
+
+from __future__ import annotations
+
+import math
+
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.text.units import quantity
+
+ARROW = " \N{RIGHTWARDS ARROW} "
+
+
+def leading_measure(change: HandlerChange) -> Measure:
+    """Return the measure that grew by the largest factor. Failures come first."""
+    left, right = change.left, change.right
+
+    def rank(measure: Measure) -> tuple[bool, bool, float]:
+        kind = MEASURE_TABLE[measure].kind
+        factor = right.mean(measure) / left.mean(measure) if left.mean(measure) else math.inf
+        return kind is MeasureKind.OUTCOME, kind is not MeasureKind.WAIT, factor  # a wait is a part of the duration
+
+    return max((measure for measure, sign in change.signs.items() if sign > 0), key=rank)
+
+
+def brief_change(change: HandlerChange) -> str:
+    """Return the figure of :func:`leading_measure`, before and after."""
+    left, right, measure = change.left, change.right, leading_measure(change)
+    before = "new" if change.is_new else _figure(measure, left.mean(measure))
+    return f"{before}{ARROW}{_figure(measure, right.mean(measure))}{MEASURE_TABLE[measure].suffix}"
+
+
+def brief_sizes(before: float, after: float) -> str:
+    """Return two amounts of memory."""
+    return ARROW.join(quantity(round(size), "bytes") for size in (before, after))
+
+
+def brief_cause(cause: Cause | None) -> str:
+    """Return the upgrade that accounts for a change, or else the line with what it calls or raises."""
+    if cause is None:
+        return ""
+    if (growth := cause.growth) and growth.upgrade:
+        return f"{growth.upgrade.title}: {growth.origin.site.function}"
+    detail = cause.detail or (growth.origin.site.function if growth else "")
+    return ": ".join(filter(None, (brief_site(cause.site), detail)))
+
+
+def brief_site(site: CallSite | None) -> str:
+    """Return a function with its file and line."""
+    if site is None:
+        return ""
+    return f"{site.function} ({site.position})" if site.position else site.function
+
+
+def _figure(measure: Measure, mean: float) -> str:
+    match MEASURE_TABLE[measure].kind:
+        case MeasureKind.OUTCOME:
+            return f"{100 * mean:.2g} %" if mean < 0.995 else "100 %"
+        case MeasureKind.COUNT:
+            return f"{mean:.0f}" if mean >= 9.95 else f"{mean:.2g}"
+    return quantity(round(mean), "nanoseconds")

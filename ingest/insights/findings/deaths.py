@@ -1,0 +1,67 @@
+"""Findings about processes that died."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from ingest.insights.findings.findings import Finding, FindingKind, service_page
+from ingest.insights.findings.thresholds import DEATH_HOURS, LATE_DEATH_MINUTES
+from ingest.insights.process_state.deaths import Death, read_deaths, read_last_memory, read_last_stack
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.profiles.incidents import DEATHS, OUT_OF_MEMORY
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.processes import host_of
+from ingest.querier.types import Selection
+from ingest.text.units import elapsed, quantity, shown_ns
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
+
+
+def judge_deaths(reader: IncidentReader, tenant: str, known: Sequence[Finding], now_ms: int) -> Iterator[Finding]:
+    """Yield a finding for each service in which a process died lately. It describes the latest death.
+
+    The ``known`` findings stay until they expire or another process dies, so this usually takes one short query.
+    """
+    start_ms = now_ms - DEATH_HOURS * MS_PER_HOUR
+    findings = {finding.subject: finding for finding in known if finding.since_ms > start_ms}
+    recent = Selection((tenant,), (), None, now_ms - LATE_DEATH_MINUTES * MS_PER_MINUTE, now_ms)
+    [rows] = reader.rows(recent, (DEATHS,), (LABEL_SERVICE_NAME,))
+    latest_ms = {label_value(row.labels, LABEL_SERVICE_NAME): row.time_ms for row in rows}
+    for service, time_ms in latest_ms.items():
+        if service not in findings or findings[service].since_ms < time_ms:
+            sel = replace(recent, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service),))
+            longer = replace(sel, start_ms=start_ms)
+            if deaths := read_deaths(reader, longer if reader.querier.reads_all_of(longer) else sel):
+                findings[service] = _finding(reader, sel, deaths)
+    yield from findings.values()
+
+
+def _finding(reader: IncidentReader, sel: Selection, deaths: Sequence[Death]) -> Finding:
+    death, earlier = deaths[0], len(deaths) - 1
+    host = host_of(death.process)
+    cause = "cause unknown" if death.cause == "unknown" else death.cause
+    sentences = [f"A process of {death.service}{f' on {host}' if host else ''} died ({cause})."]
+    if line := read_last_stack(reader, sel, death).title:
+        sentences.append(f"It was last in {line}{f', serving {death.handler.title}' if death.handler else ''}.")
+    if death.cause == OUT_OF_MEMORY:
+        for site, size in read_last_memory(reader, sel, death).lines[:1]:
+            holder = f"{site.function} ({site.position})"
+            sentences += [f"{holder} held {quantity(size, 'bytes')}."] if site.position else []
+    period = elapsed(60 * max(1, math.ceil((death.time_ms - deaths[-1].time_ms) / MS_PER_MINUTE)))
+    if earlier:
+        first = shown_ns(deaths[-1].time_ms * NS_PER_MS)
+        sentences.append(f"{earlier} more died in the {period} before, since {first} UTC.")
+    return Finding(
+        kind=FindingKind.DEATH,
+        subject=death.service,
+        service=death.service,
+        title=f"{len(deaths)} processes died in {period}" if earlier else "A process died",
+        change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
+        cause=line,
+        text=" ".join(sentences),
+        path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),
+        since_ms=death.time_ms,
+        size=len(deaths),
+    )

@@ -1,0 +1,161 @@
+"""Defines a finding, which is a message about a problem together with a chart, a start time and a link to details."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Final
+from urllib.parse import urlencode
+
+import msgspec
+import xxhash
+
+from ingest.insights.findings.thresholds import CLEARLY_WORSE
+from ingest.profiles.calls import Handler
+from ingest.profiles.labels.selector import selector_text
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.querier.types import Selection
+
+
+class FindingKind(StrEnum):
+    """The kinds of finding, most severe first."""
+
+    SERVER = "server"  #: the server is unhealthy
+    ALERT = "alert"  #: an alert is firing
+    STUCK = "stuck"  #: calls run far longer than usual
+    LIMIT = "limit"  #: a cgroup will soon reach its memory limit
+    DEATH = "death"  #: a process crashed or was killed
+    RISE = "rise"  #: a route or task got slower, or began to fail, without a deploy
+    RELEASE = "release"  #: a release got slower, or fails more often
+    MEMORY = "memory"  #: memory in use grows steadily
+    STALL = "stall"  #: an event loop is blocked again and again
+    LOAD = "load"  #: CPU usage is unusually high
+    ROLLBACK = "rollback"  #: a service has returned to an earlier release
+    REFUSED = "refused"  #: a sender's profiles are rejected
+    SILENT = "silent"  #: a sender has stopped
+
+
+_RANKS: Final = {kind: rank for rank, kind in enumerate(FindingKind)}
+
+#: Evenly spaced values that end now. None marks a gap.
+Values = tuple[float | None, ...]
+
+
+class Sparkline(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A small line chart whose y-axis starts at 0."""
+
+    label: str  #: the quantity and the time range
+    values: Values
+    unit: str = ""  #: a pprof unit, ``share``, ``seconds`` or ``cores``
+    usual: Values = ()  #: a comparison line with the same number of values
+
+
+class Link(msgspec.Struct, frozen=True):
+    """A link to a page of this site, or to an HTTP or HTTPS URL."""
+
+    text: str
+    path: str
+
+
+class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """One finding. Its strings are plain text and may contain untrusted names from profiles."""
+
+    kind: FindingKind
+    subject: str  #: distinguishes this finding from others of the same kind
+    text: str
+    path: str  #: URL path of the page that explains the finding
+    since_ms: int = 0  #: Unix milliseconds; 0 if unknown
+    advice: str = ""
+    size: float = 1.0  #: severity, comparable within one kind and over time
+    chart: Sparkline | None = None
+    more: tuple[Link, ...] = ()
+    severity: str = ""  #: an alert's ``severity`` label
+    level: str = ""  #: for an alert: the name of its severity level in lower case, or ``silenced``
+    details: tuple[str, ...] = ()  #: labels that identify the alerts
+    service: str = ""  #: empty unless the finding is about one service
+    #: The short form, for a row below the service. Without a title, the row shows ``text``.
+    title: str = ""
+    change: str = ""  #: the figure before and after
+    cause: str = ""
+    is_failing: bool = False  #: for a release: calls fail more often
+
+    @property
+    def is_silenced(self) -> bool:
+        """Whether the finding is about alerts that are all silenced."""
+        return self.level == "silenced"
+
+    @property
+    def id(self) -> str:
+        """A stable id derived from the kind and the subject."""
+        return xxhash.xxh3_64_hexdigest(f"{self.kind}\0{self.subject}".encode("utf-8", "surrogatepass"))
+
+
+class Dismissal(msgspec.Struct, frozen=True):
+    """Records that a user has dismissed a finding."""
+
+    finding: str  #: the finding's id
+    size: float
+    at_ms: int
+
+    def hides(self, finding: Finding) -> bool:
+        """Return whether the finding stays hidden: it has neither recurred nor become clearly worse."""
+        is_the_same = finding.id == self.finding and finding.since_ms <= self.at_ms
+        return is_the_same and finding.size < CLEARLY_WORSE * self.size
+
+
+def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Sort findings for display: by kind, then by severity, then newest first. Silenced alerts come last."""
+
+    def rank(finding: Finding) -> tuple[bool, int, bool, float, int, str]:
+        kind, is_silenced = _RANKS[finding.kind], finding.is_silenced
+        return is_silenced, kind, not finding.is_failing, -finding.size, -finding.since_ms, finding.subject
+
+    return sorted(findings, key=rank)
+
+
+def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
+    """Return the URL path of the Explore page for a selection.
+
+    If ``function`` is given, the page opens it in the function panel. The time range defaults to the selection's range.
+    If ``from_ms`` is given without ``until_ms``, the range ends now.
+    """
+    ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
+    parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, "fn": function}
+    return f"/explore?{urlencode({name: value for name, value in parameters.items() if value})}"
+
+
+def per_call(sel: Selection) -> str:
+    """Return the URL path of the Explore page that shows a selection's cost per call."""
+    return f"{explore(sel)}&per=call"
+
+
+def call_table(sel: Selection) -> str:
+    """Return the URL path of the page that lists the routes and tasks of the selected service."""
+    return f"/calls?{urlencode({'query': selector_text(sel.matchers), 'from': sel.start_ms, 'until': sel.end_ms})}"
+
+
+def service_page(service: str, from_ms: int, **more: str) -> str:
+    """Return the URL path of a service's page, for a range that ends now."""
+    return f"/service?{urlencode({'service': service, **more, 'from': from_ms})}"
+
+
+def endpoint(service: str, handler: Handler, site: CallSite | None, from_ms: int, **more: str) -> str:
+    """Return the URL path of a route's or task's page, with the row of ``site`` open, for a range that ends now."""
+    row = {"line": f"{site.file}:{site.line}", "fn": site.function} if site and site.file else {}
+    parameters = {"service": service, **handler.labels, **more, **row, "from": from_ms}
+    return f"/endpoint?{urlencode({name: value for name, value in parameters.items() if value})}"
+
+
+def difference(left: Selection, right: Selection) -> str:
+    """Return the path of the diff page for two selections with the same profile type."""
+    parameters: dict[str, object] = {"type": _type(right)}
+    for side, sel in (("left", left), ("right", right)):
+        ends = {"from": sel.start_ms, "until": sel.end_ms}
+        parameters |= {
+            f"{side}_{name}": value for name, value in {"query": selector_text(sel.matchers), **ends}.items()
+        }
+    return f"/diff?{urlencode(parameters)}"
+
+
+def _type(sel: Selection) -> str:
+    return "" if sel.profile_type is None else sel.profile_type.id

@@ -1,0 +1,176 @@
+"""Reads the memory usage of a service's processes, and builds findings about their leaks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from typing import Final
+
+import numpy as np
+
+from ingest.insights.findings.briefs import brief_sizes
+from ingest.insights.findings.findings import Finding, FindingKind, Link, Sparkline, explore, service_page
+from ingest.insights.findings.hours import drawn
+from ingest.insights.findings.leaks import Leak, find_leaks
+from ingest.insights.findings.shapes import F64
+from ingest.insights.findings.thresholds import GROWTH_HOURS
+from ingest.insights.releases.analysis.memory import responsible_function
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.processes import process_matchers, process_name
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.step_series import StepSeries
+from ingest.querier.observations import INSTANCE_LABELS
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryResult, Selection, whole
+from ingest.text.units import counted, quantity
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
+
+#: The last three hours are read in fine steps, and earlier data in coarse steps.
+_FINE_MS: Final = 3 * MS_PER_HOUR
+_FINE_STEP_MS: Final = MS_PER_MINUTE
+_COARSE_STEP_MS: Final = 10 * MS_PER_MINUTE
+#: CPU profiles have no session ID, so the load of a process is that of its instance.
+_LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
+_CHART_POINTS: Final = 96
+
+_Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
+
+
+@dataclass(frozen=True)
+class MemoryCheck:
+    """One check of a service's memory. Methods may raise QueryRejectedError and UnavailableError."""
+
+    querier: Querier
+    tenant: str
+    cpu_types: Sequence[ProfileType]
+    now_ms: int
+    service: str
+
+    def finding(self, memory: ProfileType) -> Finding | None:
+        """Return a finding about the process with the worst leak, or None if no process leaks."""
+        processes = list(self._read(memory, self.querier.process_series).values())
+        found = find_leaks(processes, self._load, self.now_ms) if processes else ()
+        leaks = sorted(found, key=lambda leak: (-len(leak.earlier), -leak.growth.added))
+        return self._finding(memory, processes, leaks) if leaks else None
+
+    @property
+    def _fine_start_ms(self) -> int:
+        return (self.now_ms - _FINE_MS) // _COARSE_STEP_MS * _COARSE_STEP_MS
+
+    def _read(self, one: ProfileType, read: _Read) -> dict[Labels, StepSeries]:
+        """Return the series of the last ``GROWTH_HOURS`` hours, keyed by their labels."""
+        border_ms = self._fine_start_ms
+        start_ms = border_ms + _FINE_MS - GROWTH_HOURS * MS_PER_HOUR
+        end_ms = self.now_ms // _FINE_STEP_MS * _FINE_STEP_MS
+        ranges = [(border_ms, end_ms, _FINE_STEP_MS)]
+        # A range that is entirely older than the tenant's lookback limit would be rejected.
+        if self.querier.reads_all_of(Selection((self.tenant,), (), one, border_ms - _COARSE_STEP_MS, border_ms)):
+            ranges.insert(0, (start_ms, border_ms, _COARSE_STEP_MS))
+        found: dict[Labels, StepSeries] = {}
+        for first_ms, last_ms, step_ms in ranges:
+            # A point covers the step before its timestamp.
+            selection = Selection(
+                (self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), one, first_ms + step_ms, last_ms
+            )
+            for line in whole(read(selection, step_ms)):
+                found[line.labels] = found[line.labels].followed_by(line) if line.labels in found else line
+        return found
+
+    @cached_property
+    def _cores(self) -> dict[Labels, StepSeries]:
+        """The CPU usage of each instance, in cores. It is queried only if some process's memory has grown."""
+        found: dict[Labels, StepSeries] = {}
+        for one in self.cpu_types:
+            for labels, line in self._read(one, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():
+                steps_ms = np.where(line.times_ms > self._fine_start_ms, _FINE_STEP_MS, _COARSE_STEP_MS)
+                cores = replace(line, values=line.values / (steps_ms * NS_PER_MS))
+                # Profiles cover only part of the first and the last step.
+                found[labels] = cores.part(1, -1) if len(cores.values) > 2 else cores
+        return found
+
+    def _load(self, process: Labels, times_ms: I64) -> F64 | None:
+        cores = self._cores.get(tuple(pair for pair in process if pair[0] in _LOAD_LABELS))
+        return None if cores is None else np.interp(times_ms, cores.times_ms, cores.values)
+
+    def _allocating(self, memory: ProfileType, leak: Leak) -> str:
+        """Return the function that allocated most of the added memory, or an empty string if none did."""
+        growth, matchers = leak.growth, process_matchers([leak.labels])
+        # Each range includes the step of the quoted point, and extends into the growth.
+        length_ms = (growth.end_ms - growth.start_ms) // 8
+        sides = []
+        for first_ms, last_ms in (
+            (growth.start_ms, growth.start_ms + length_ms),
+            (growth.end_ms - length_ms, growth.end_ms),
+        ):
+            step_ms = _FINE_STEP_MS if first_ms > self._fine_start_ms else _COARSE_STEP_MS
+            selection = Selection((self.tenant,), matchers, memory, first_ms - step_ms, last_ms)
+            sides.append(whole(self.querier.merge_by_name(selection, None)))
+        before, after = (int(side.node_self.sum()) for side in sides)
+        return responsible_function(sides[0], before, sides[1], after) if after > before else ""
+
+    def _finding(self, memory: ProfileType, processes: Sequence[StepSeries], leaks: Sequence[Leak]) -> Finding:
+        leak, service, function = leaks[0], self.service, self._allocating(memory, leaks[0])
+        name = process_name(
+            leak.running.labels, (one.labels for one in processes if one.last_ms >= leak.running.first_ms)
+        )
+        text = _describe(leak, f"{name} ({service})" if name else service)
+        if function:
+            text += f" {function} allocates most of the added memory."
+        if len(leaks) > 1:
+            text += f" {len(leaks) - 1} more of the service's processes {'grows' if len(leaks) == 2 else 'grow'} too."
+        runs = [*reversed(leak.earlier), leak.running]
+        since_ms = runs[0].first_ms if len(leak.earlier) > 1 else leak.growth.start_ms
+        selection = Selection(
+            (self.tenant,), process_matchers(one.labels for one in runs), memory, since_ms, self.now_ms
+        )
+        return Finding(
+            kind=FindingKind.MEMORY,
+            subject=service,
+            service=service,
+            title=f"Memory of {name}" if name else "Memory",
+            change=brief_sizes(leak.growth.before, leak.growth.after),
+            cause=function,
+            text=text,
+            path=explore(selection, function=function),
+            more=(Link("All processes", service_page(service, since_ms, tab="memory")),),
+            since_ms=since_ms,
+            size=leak.growth.added,
+            chart=_chart(runs, since_ms),
+        )
+
+
+def _describe(leak: Leak, name: str) -> str:
+    growth, restarts = leak.growth, len(leak.earlier)
+    sizes = " to ".join(quantity(round(size), "bytes") for size in (growth.before, growth.after))
+    grown = f"from {sizes} in {_duration(growth.end_ms - growth.start_ms)}"
+    if not restarts:
+        return f"Memory of {name} only grows: {grown}."
+    is_certain = leak.labels != leak.running.labels
+    if restarts == 1:
+        event = "a restart" if is_certain else "it dropped, probably in a restart"
+        return f"Memory of {name} grows again after {event}. Before that, it grew {grown}."
+    event = "the process restarts" if is_certain else "it drops, probably in a restart"
+    period = _duration(leak.running.last_ms - leak.earlier[-1].first_ms)
+    return f"Memory of {name} grows until {event}: {restarts} times in {period}. The last time, it grew {grown}."
+
+
+def _duration(length_ms: int) -> str:
+    if length_ms < 2 * MS_PER_HOUR:
+        return counted(round(length_ms / MS_PER_MINUTE), "minute")
+    return f"{length_ms / MS_PER_HOUR:.2g} hours"
+
+
+def _chart(runs: Sequence[StepSeries], since_ms: int) -> Sparkline:
+    """Chart the memory usage of ``runs`` from ``since_ms`` onward.
+
+    The chart also shows earlier data, for up to half the length of that period.
+    """
+    times_ms, first = np.unique(np.concatenate([one.times_ms for one in runs]), return_index=True)
+    values = np.concatenate([one.values for one in runs])[first]
+    end_ms = int(times_ms[-1])
+    start_ms = max(int(times_ms[0]), since_ms - (end_ms - since_ms) // 2)
+    line = np.interp(np.linspace(start_ms, end_ms, _CHART_POINTS), times_ms, values)
+    return Sparkline(f"memory in use, {_duration(end_ms - start_ms)}", drawn(line), "bytes")

@@ -1,0 +1,72 @@
+"""Findings about calls that have run far longer than their route or task ever needs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from ingest.insights.findings.findings import Finding, FindingKind, Link, endpoint, service_page
+from ingest.insights.process_state.history import DurationHistory
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
+from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
+from ingest.insights.process_state.stacks import CodeStack
+from ingest.insights.process_state.thresholds import MIN_STUCK_SECONDS
+from ingest.profiles.incidents import RUNNING_CALLS, age_seconds
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from ingest.querier.types import Selection
+from ingest.text.units import counted, elapsed, quantity
+from ingest.time_units import MS_PER_HOUR
+
+
+def judge_stuck_calls(reader: IncidentReader, history: DurationHistory, tenant: str, now_ms: int) -> Iterator[Finding]:
+    """Yield a finding for each line of a service at which the oldest stuck call of a handler is.
+
+    This takes one query unless a call is old enough to be stuck.
+    """
+    recent = Selection((tenant,), (), None, now_ms - MAX_SNAPSHOT_AGE_MS, now_ms)
+    [rows] = reader.rows(recent, (RUNNING_CALLS,), (LABEL_SERVICE_NAME,), MAX_SNAPSHOT_AGE_MS + 1)
+    old = (row for row in rows if (age_seconds(row.leaf) or 0) >= MIN_STUCK_SECONDS)
+    for service in sorted({label_value(row.labels, LABEL_SERVICE_NAME) for row in old}):
+        sel = replace(recent, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service),))
+        stuck = [calls for calls in read_running(reader, history, sel) if calls.stuck]
+        by_line: dict[CallSite, list[RunningCalls]] = defaultdict(list)
+        for calls in with_lines(reader, sel, stuck, MIN_STUCK_SECONDS)[:MAX_SNAPSHOTS_READ]:
+            by_line[_stack_of(calls).site].append(calls)
+        if unread := stuck[MAX_SNAPSHOTS_READ:]:
+            by_line[NO_SITE] += unread
+        yield from map(_finding, by_line.values())
+
+
+def _stack_of(calls: RunningCalls) -> CodeStack:
+    return calls.lines[0].stack if calls.lines else CodeStack()
+
+
+def _finding(handlers: Sequence[RunningCalls]) -> Finding:
+    first, count = min(handlers, key=lambda calls: calls.since_ms), sum(calls.stuck for calls in handlers)
+    others = len(handlers) - 1
+    subject = first.handler.title + (f" and {counted(others, 'other endpoint')}" if others else "")
+    line = f" in {stack.title}" if (stack := _stack_of(first)).title else ""
+    age = elapsed(first.oldest.age_seconds)
+    state = f"is stuck{line} for {age}" if count == 1 else f"are stuck, the oldest{line} for {age}"
+    if first.limit.usual_ns is None:
+        usual = "No call of this route has finished in the last days."
+    else:
+        usual = f"Its calls usually end within {quantity(round(first.limit.usual_ns), 'nanoseconds')}."
+    from_ms = first.since_ms - MS_PER_HOUR // 2
+    return Finding(
+        kind=FindingKind.STUCK,
+        service=first.service,
+        title=subject,
+        change=f"{counted(count, 'call')}, up to {age}",
+        cause=stack.title,
+        subject=f"{first.service}\0{first.handler.title}",
+        text=f"{counted(count, 'call')} of {subject} in {first.service} {state}. {usual}",
+        path=endpoint(first.service, first.handler, None, from_ms),
+        more=(Link("All running calls", service_page(first.service, from_ms)),),
+        since_ms=first.since_ms,
+        size=count,
+    )

@@ -1,0 +1,73 @@
+"""Reads memory as extremes of single processes and cgroups. The sums and averages of gauges hide what kills them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.profiles.incidents import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.sample_filter import ExemplarKind
+from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.step_series import StepSeries
+from ingest.querier.types import Selection
+
+
+class MemoryPeak(NamedTuple):
+    """The largest single profile of a gauge."""
+
+    size: int
+    time_ms: int
+    process: Labels
+
+
+@dataclass(frozen=True, slots=True)
+class CgroupMemory:
+    """The memory of one cgroup over time, in bytes and without the file cache."""
+
+    usage: StepSeries  #: its labels are those of the process that reports it
+    limits: NDArray[np.float64]  #: at the same times
+
+    @property
+    def limit(self) -> float:
+        """The latest limit."""
+        return float(self.limits[-1])
+
+    @property
+    def share(self) -> float:
+        """The latest usage as a fraction of the limit."""
+        return float(self.usage.values[-1]) / self.limit
+
+
+def read_peak(reader: IncidentReader, sel: Selection, kind: ProfileType) -> MemoryPeak | None:
+    """Return the maximum of a gauge over the range and over the processes, or None if it has no profile."""
+    # A point covers the step that ends at it, and its exemplar is its largest profile.
+    point = replace(sel, profile_type=kind, adds_up=True, start_ms=sel.end_ms)
+    step_ms = sel.end_ms - sel.start_ms + 1
+    lines = reader.value(reader.querier.select_series(point, step_ms, (), None, False, ExemplarKind.INDIVIDUAL))
+    largest = next((exemplar for line in lines for exemplar in line.exemplars or () if exemplar), None)
+    if largest is None:
+        return None
+    return MemoryPeak(largest.value, largest.time_ms, tuple(pair for pair in largest.labels if pair[0][:2] != "__"))
+
+
+def read_cgroups(reader: IncidentReader, sel: Selection, step_ms: int) -> list[CgroupMemory]:
+    """Return the cgroups that have a limit, the fullest first. A point is the mean of the step that ends at it."""
+    names = tuple(sorted(reader.process_labels(sel)))
+    points = replace(sel, adds_up=True, start_ms=min(sel.end_ms, sel.start_ms + step_ms - 1))
+    usages, limits = (
+        reader.value(reader.querier.select_series(replace(points, profile_type=kind), step_ms, names, None, True))
+        for kind in (CGROUP_USAGE, CGROUP_LIMIT)
+    )
+    limit_lines = {line.labels: line for line in limits if min(line.values) > 0}
+    cgroups = []
+    for line in usages:
+        if (limit := limit_lines.get(line.labels)) is not None:
+            labels, times_ms = tuple(pair for pair in line.labels if pair[1]), np.array(line.timestamps_ms, np.int64)
+            usage = StepSeries(labels, times_ms, BYTES_PER_KIB * np.array(line.values, np.float64))
+            cgroups.append(CgroupMemory(usage, BYTES_PER_KIB * np.interp(times_ms, limit.timestamps_ms, limit.values)))
+    return sorted(cgroups, key=lambda cgroup: -cgroup.share)

@@ -1,0 +1,133 @@
+"""Combines the comparison of functions with the comparison of calls.
+
+Stacks alone can only estimate how the load has changed. Where calls are counted, a function must have changed within
+the handlers that run it. This also finds code that adds a little to every request, but too little to any one route.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from itertools import compress
+from typing import Final, NamedTuple, Protocol
+
+import numpy as np
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.releases.analysis.call_changes import CallComparison
+from ingest.insights.releases.analysis.code_lines import PathValues, grown_line
+from ingest.insights.releases.analysis.comparison import (
+    ChangeKind,
+    Comparison,
+    ComparisonVerdict,
+    FunctionChange,
+    FunctionCost,
+    verdict_of,
+)
+from ingest.insights.releases.analysis.permutation_test import F64
+from ingest.insights.releases.analysis.thresholds import (
+    EVERYWHERE_FRACTION,
+    MIN_COMMON_CHANGE,
+    MIN_REMAINING_IN_HANDLERS,
+)
+from ingest.profiles.calls import Handler
+
+#: Maximum number of functions that are checked by handler. Each takes up to four queries.
+_MAX_CHECKED: Final = 3
+
+
+class HandlerCpu(NamedTuple):
+    """The CPU time of H handlers on the left and on the right side."""
+
+    handlers: Sequence[Handler]
+    cpu_ns: F64  #: float64[2, H + 1]; the last column is the time outside calls
+    calls: F64  #: float64[2, H]
+    mean_ns: F64  #: float64[2, H], per call
+
+
+class FunctionSource(Protocol):
+    """Reads CPU time by handler. See :class:`ingest.insights.releases.call_comparer.CallComparer`."""
+
+    def handler_cpu(self) -> HandlerCpu | None:
+        """Return all CPU time."""
+
+    def function_cpu(self, function: str) -> F64:
+        """Return the CPU time of one function."""
+
+    def function_stacks(self, function: str) -> Sequence[PathValues]:
+        """Return the stacks that contain a function."""
+
+
+def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource, smallest_change: float) -> Comparison:
+    """Add the verdicts on routes and tasks to a comparison of functions, and derive the overall verdict."""
+    cpu = source.handler_cpu()
+    if cpu is None and found.verdict is ComparisonVerdict.LOAD:
+        return replace(found, why_not_per_call="Calls are not counted per route, and the mix of routes has changed.")
+    found = replace(
+        found,
+        handlers=calls.changes,
+        why_not_per_call=calls.problem,
+        not_compared=calls.not_compared,
+        limits=calls.limits,
+        scripts=calls.scripts,
+    )
+    if calls.changes is None and found.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD):
+        return found
+    cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
+    causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
+    if cpu is not None and calls.changes is not None:
+        checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
+        causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
+    code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
+    others = [
+        replace(one, is_cause=False, within=None, load_points=one.load_points if code_signs else one.points)
+        if one.is_certain
+        else one
+        for one in found.findings
+        if one.function not in {cause.function for cause in causes}
+    ]
+    signs = code_signs | {1 if one.is_worse else -1 for one in calls.changes or ()}
+    verdict = verdict_of(1 in signs, -1 in signs) if signs else ComparisonVerdict.EQUAL
+    return replace(found, verdict=verdict, why_unsure="", findings=(*causes, *others))
+
+
+def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
+    """Return whether a function may be a cause, given the directions in which the CPU time of handlers changed."""
+    if np.sign(one.code_points) in cpu_signs:
+        return True
+    # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
+    is_contradicted = bool(cpu_signs) and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
+    return not (one.is_relocated or is_contradicted)
+
+
+def _by_handler(
+    one: FunctionChange, cpu: HandlerCpu, source: FunctionSource, cpu_signs: Collection[int], smallest_change: float
+) -> FunctionChange | None:
+    """Add a function's cost per call to its change. Return None if the mix of handlers explains the change."""
+    own_ns, sign = source.function_cpu(one.function), int(np.sign(one.code_points))
+    if 2 * own_ns[:, -1].sum() > own_ns.sum():
+        return one  # background work, on which calls have no bearing
+    parts = np.divide(own_ns, cpu.cpu_ns, out=np.zeros_like(own_ns), where=cpu.cpu_ns > 0)[:, :-1]
+    is_run = (cpu.mean_ns.min(axis=0) > 0) & (parts.max(axis=0) > 0)
+    weights = (cpu.cpu_ns / cpu.cpu_ns.sum(axis=1, keepdims=True)).max(axis=0)[:-1]
+    # Relative to the rest of its handler, because the share of a function that fills its handler cannot grow.
+    added = (parts[1] - parts[0]) / np.maximum(1 - parts.min(axis=0), MIN_REMAINING_IN_HANDLERS)
+    remaining = sign * float(added[is_run] @ weights[is_run])
+    if (
+        remaining < max(smallest_change, MIN_REMAINING_IN_HANDLERS * abs(one.code_points) / 100)
+        and sign not in cpu_signs
+    ):
+        return None
+    if not is_run.any():
+        return one
+    calls = cpu.calls[1]
+    before, after = np.average((parts * cpu.mean_ns)[:, is_run], axis=1, weights=calls[is_run]).tolist()
+    # Functions of unchanged code also speed up and slow down unevenly. A small change must show in its handlers.
+    is_small = max(before, after) < (1 + MIN_COMMON_CHANGE) * min(before, after) and sign not in cpu_signs
+    handlers_added_ns = np.average((cpu.mean_ns[1] - cpu.mean_ns[0])[is_run], weights=calls[is_run])
+    if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
+        return None
+    is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
+    was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
+    handlers = tuple(compress(cpu.handlers, is_run))
+    return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))

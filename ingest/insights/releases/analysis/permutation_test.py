@@ -1,0 +1,122 @@
+"""A permutation test for ratios that differ significantly between two sets of observations.
+
+An observation is the data of one time interval or one instance. Observations are reassigned at random to the two sides
+many times. A difference is significant if few permutations produce an equally large difference for any ratio. Using
+the maximum over all ratios corrects for multiple comparisons.
+
+A side's ratio is a ratio of sums, so an observation with little data has little weight.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import combinations
+from math import comb
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.insights.releases.analysis.thresholds import MIN_SPREAD
+
+F64 = NDArray[np.float64]
+
+#: Up to this many permutations are enumerated exhaustively. Beyond that, this many are drawn at random.
+_MAX_PERMUTATIONS: Final = 2000
+#: Replaces a denominator of 0. The unit is one average observation.
+_NOTHING: Final = 1e-9
+
+
+@dataclass(frozen=True, slots=True)
+class Ratios:
+    """The numerators and denominators of m ratios in the n observations of one side, as float64[n, m]."""
+
+    numerators: F64
+    denominators: F64
+
+    def __len__(self) -> int:
+        return len(self.numerators)
+
+    @property
+    def overall(self) -> F64:
+        """The value of each ratio over all observations together, as float64[m].
+
+        The value is 0 if the denominator is 0.
+        """
+        ratios: F64 = np.nan_to_num(self.merged(1).each[0])
+        return ratios
+
+    @property
+    def each(self) -> F64:
+        """The value of each ratio in each observation. The value is NaN if the denominator is 0."""
+        ratios: F64 = self.numerators / np.where(self.denominators > 0, self.denominators, np.nan)
+        return ratios
+
+    def merged(self, most: int) -> Ratios:
+        """Merge adjacent observations into groups of nearly equal size. ``most`` is the maximum number of groups."""
+        return Ratios(merged_rows(self.numerators, most), merged_rows(self.denominators, most))
+
+
+def merged_rows(rows: F64, most: int) -> F64:
+    """Sum adjacent rows into groups of nearly equal size. ``most`` is the maximum number of groups."""
+    if len(rows) <= most:
+        return rows
+    sums: F64 = np.add.reduceat(rows, np.linspace(0, len(rows), most, endpoint=False).astype(np.int64))
+    return sums
+
+
+def min_p_value(left: int, right: int) -> float:
+    """Return the smallest p-value that :func:`p_values` can return, given the number of observations on each side."""
+    return (2 if left == right else 1) / comb(left + right, left)
+
+
+def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float, rng: np.random.Generator) -> F64:
+    """Return the p-value of each ratio's difference between the sides, adjusted for multiple comparisons.
+
+    ``least`` is the minimum absolute difference, and ``least_errors`` is the minimum difference in standard errors. A
+    difference below either minimum gets a p-value of 1 and does not affect the other p-values.
+    """
+    numerators = np.concatenate((left.numerators, right.numerators))
+    denominators = np.concatenate((left.denominators, right.denominators))
+    scale = np.maximum(denominators.mean(axis=0), _NOTHING)
+    assignments = _permutations(len(left), len(right), rng)
+    difference, error = _differences(numerators / scale, denominators / scale, assignments)
+    score = np.abs(difference) / (error + MIN_SPREAD * least)
+    score[(np.abs(difference) < least) | (score < least_errors)] = 0.0
+    highest = score.max(axis=1, initial=0.0)
+    as_high: F64 = (highest[:, None] >= score[0] * (1 - 1e-9)).mean(axis=0)
+    return np.where(score[0] > 0, as_high, 1.0)
+
+
+def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
+    """Return random assignments of the observations to the two sides, as float64[permutations, observations].
+
+    An entry is 1 if the observation is assigned to the right-hand side. The first row is the actual assignment.
+    """
+    count = left + right
+    if comb(count, right) <= _MAX_PERMUTATIONS:
+        chosen = np.array(list(combinations(range(count - 1, -1, -1), right)))
+    else:
+        drawn = rng.random((_MAX_PERMUTATIONS, count)).argsort(axis=1)[:, :right]
+        chosen = np.concatenate((np.arange(left, count)[None, :], drawn))
+    assignments = np.zeros((len(chosen), count))
+    np.put_along_axis(assignments, chosen, 1.0, axis=1)
+    return assignments
+
+
+def _differences(numerators: F64, denominators: F64, assignments: F64) -> tuple[F64, F64]:
+    """Return how much each ratio differs between the sides, and the standard error of that difference.
+
+    Both arrays are float64[permutations, m].
+    """
+    left, right = (_ratio_and_variance(numerators, denominators, side) for side in (1 - assignments, assignments))
+    return right[0] - left[0], np.sqrt(left[1] + right[1])
+
+
+def _ratio_and_variance(top: F64, bottom: F64, side: F64) -> tuple[F64, F64]:
+    """Estimate each ratio from the observations of one side. Return the estimates and their variances."""
+    count = side.sum(axis=1)[:, None]
+    whole = np.maximum(side @ bottom, _NOTHING)
+    ratio = (side @ top) / whole
+    deviations = side @ top**2 - 2 * ratio * (side @ (top * bottom)) + ratio**2 * (side @ bottom**2)
+    return ratio, np.maximum(deviations, 0.0) / whole**2 * count / (count - 1)

@@ -1,0 +1,177 @@
+"""Summarizes a comparison in words."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.insights.calls.measures import MeasureKind, measures_of
+from ingest.insights.releases.analysis.call_summary import (
+    describe_cost,
+    describe_handler,
+    describe_uncompared,
+    described_functions,
+)
+from ingest.insights.releases.analysis.comparison import (
+    ChangeKind,
+    Comparison,
+    ComparisonVerdict,
+    FunctionChange,
+    FunctionCost,
+)
+from ingest.insights.releases.analysis.memory import memory_sentence
+from ingest.insights.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
+from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_lead
+from ingest.profiles.calls import WHOLE_SERVICE
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.text.chat_text import Escape
+from ingest.text.units import counted
+
+#: Maximum number of routes and tasks that a paragraph describes.
+MAX_DESCRIBED: Final = 5
+#: Display names of sample types, as used after "44 % of".
+_RESOURCES: Final = {
+    "cpu": "CPU",
+    "samples": "CPU",
+    "wall": "wall time",
+    "alloc_space": "allocated memory",
+    "alloc_objects": "allocations",
+    "inuse_space": "memory in use",
+    "inuse_resident_space": "resident memory",
+    "inuse_objects": "objects in use",
+}
+
+
+def sentence(
+    comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "", escape: Escape = str
+) -> str:
+    """Return :func:`summary_lines` as one paragraph, shortened if many routes and tasks changed."""
+    lines = summary_lines(comparison, profile_type, smallest_change, release, escape)
+    if (more := len(comparison.handlers or ()) - MAX_DESCRIBED) > 0:
+        lines[MAX_DESCRIBED : MAX_DESCRIBED + more] = [f"{counted(more, 'other handler')} changed too."]
+    return " ".join(lines)
+
+
+def summary_lines(
+    comparison: Comparison, profile_type: ProfileType, smallest_change: float, release: str = "", escape: Escape = str
+) -> list[str]:
+    """Return a line for each route or task that changed, and one for a function that these lines do not explain.
+
+    If nothing changed, the only line says so. If the right side of the comparison is a release, ``release`` is its
+    name. ``escape`` is applied to all names from profiles.
+    """
+    resource = _RESOURCES.get(profile_type.sample_type) or escape(profile_type.sample_type)
+    lead = upgrade_lead(comparison.function_upgrade, escape)
+    if (memory := comparison.memory) is not None:
+        process, function = (text and escape(text) for text in (memory.process, memory.function))
+        return [memory_sentence(replace(memory, process=process, function=function), lead)]
+    if comparison.verdict is ComparisonVerdict.UNSURE:
+        return ["There is too little data to compare."]
+    if comparison.verdict is ComparisonVerdict.EQUAL:
+        subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
+        return [f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."]
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        one = _most_shifted(comparison)
+        shares = f"from {_percent(one.left_share)} to {_percent(one.right_share)} of {resource}"
+        return [f"The load changed: {escape(one.function)} went {shares}, but no part of it changed by itself."]
+    causes = further_causes(comparison)
+    if comparison.handlers:
+        lines = [describe_handler(one, release, escape) for one in comparison.handlers]
+        return [*lines, lead + _describe_causes(causes, resource, escape)] if causes else lines
+    if not causes and comparison.moved:
+        old, new = map(escape, comparison.moved[0])
+        return [f"{new} took the place of {old} and costs as much."]
+    return [lead + _describe_causes(causes or comparison.findings[:1], resource, escape)]
+
+
+def further_causes(comparison: Comparison) -> list[FunctionChange]:
+    """Return the functions that caused a change, except those that the lines of changed handlers already explain."""
+    traced = [
+        one
+        for one in comparison.handlers or ()
+        if one.causes.keys() & {*measures_of(MeasureKind.CPU, MeasureKind.COUNT)}
+    ]
+    sites = {cause.site.function for one in traced for cause in one.causes.values()}
+
+    def is_explained(cost: FunctionCost | None) -> bool:
+        if cost is None:
+            return bool(traced)
+        if cost.is_everywhere and cost.left_ns < MOSTLY_NEW_FRACTION * cost.right_ns:
+            return any(one.handler == WHOLE_SERVICE for one in traced)
+        return (cost.site is not None and cost.site.function in sites) or any(
+            one.handler in cost.handlers for one in traced
+        )
+
+    return [one for one in comparison.findings if one.is_cause and not is_explained(one.cost)]
+
+
+def blamed_upgrades(comparison: Comparison) -> set[Upgrade]:
+    """Return the upgrades in whose packages the added cost lies."""
+    growths = (cause.growth for change in comparison.handlers or () for cause in change.causes.values())
+    return set(filter(None, (comparison.function_upgrade, *(growth.upgrade for growth in growths if growth))))
+
+
+def caveat(comparison: Comparison, escape: Escape = str) -> str:
+    """Return the limitations of the comparison, or "" if it has none."""
+    notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        notes.insert(0, "Without call counts per route, a handler that got slower as a whole looks the same.")
+    return " ".join(notes)
+
+
+def functions_named(comparison: Comparison) -> list[str]:
+    """Return the functions that :func:`sentence` mentions, in the same order."""
+    if comparison.memory is not None:
+        return [comparison.memory.function] if comparison.memory.function else []
+    if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
+        return []
+    if comparison.verdict is ComparisonVerdict.LOAD:
+        return [_most_shifted(comparison).function]
+    causes = further_causes(comparison)
+    of_lines = [name for change in (comparison.handlers or ())[:MAX_DESCRIBED] for name in described_functions(change)]
+    if not causes and comparison.handlers:
+        return of_lines
+    if not causes and comparison.moved:
+        old, new = comparison.moved[0]
+        return [new, old]
+    first = (causes or list(comparison.findings))[0]
+    return [*of_lines, first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
+
+
+def _most_shifted(comparison: Comparison) -> FunctionChange:
+    """Return the function whose share rose most because of a change of load.
+
+    If no share rose, return the function whose share fell most. In a tie, a caller is preferred to its callee.
+    """
+    certain = (one for one in comparison.findings if one.is_certain)
+    return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
+
+
+def _describe_causes(causes: Sequence[FunctionChange], resource: str, escape: Escape) -> str:
+    text, more = _describe(causes[0], resource, escape), f"{counted(len(causes) - 1, 'more function')} changed"
+    if causes[0].cost is not None:
+        return f"{text}. {describe_cost(causes[0].cost, escape)}" + (f" {more}." if causes[1:] else "")
+    return f"{text}; {more}." if causes[1:] else f"{text}."
+
+
+def _describe(one: FunctionChange, resource: str, escape: Escape) -> str:
+    function = escape(one.function)
+    if one.within is not None:
+        shares = f"from {_percent(one.within.left_share)} to {_percent(one.within.right_share)}"
+        return f"{function} {one.change} {shares} of {resource} in {escape(one.within.caller)}"
+    before, after = _percent(one.left_share), _percent(one.right_share)
+    called = f", called from {escape(one.callers[0])}" if one.callers else ""
+    match one.change:
+        case ChangeKind.NEW:
+            return f"{function} is new: {after} of {resource}{called}"
+        case ChangeKind.GONE:
+            return f"{function} is gone: it had {before} of {resource}{called}"
+        case _:
+            return f"{function} {one.change} from {before} to {after} of {resource}{called}"
+
+
+def _percent(share: float) -> str:
+    """Format a share as a percentage. Values below 10 % get one decimal place, unless that decimal is 0."""
+    percent = 100 * share
+    return f"{percent:.0f} %" if percent >= 10 or percent == round(percent) else f"{percent:.1f} %"

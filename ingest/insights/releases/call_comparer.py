@@ -1,0 +1,269 @@
+"""Reads what the comparison of routes and tasks needs. Instances and stacks are read only if something changed."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from functools import cache, partial
+
+import numpy as np
+
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.calls.series import CallSource, CountedCalls
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.calls.totals import CallTotals
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.runs import read_runs
+from ingest.insights.releases.analysis.attribution import with_growth
+from ingest.insights.releases.analysis.call_changes import CallComparison
+from ingest.insights.releases.analysis.call_side import CallSide, merged
+from ingest.insights.releases.analysis.code_lines import PathValues, compared_stacks, path_values
+from ingest.insights.releases.analysis.counted import HandlerCpu
+from ingest.insights.releases.analysis.killed_calls import with_killed_calls
+from ingest.insights.releases.analysis.mixtures import without_mix_changes
+from ingest.insights.releases.analysis.new_work import WorkSpread
+from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
+from ingest.insights.releases.analysis.permutation_test import F64
+from ingest.insights.releases.analysis.script_runs import Runs, with_runs
+from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
+from ingest.insights.releases.analysis.upgrades import Upgrade
+from ingest.profiles.call_types import (
+    FAILURES,
+    THREAD_STATES,
+    WALL_TIME,
+)
+from ingest.profiles.calls import (
+    HANDLER_LABELS,
+    LABEL_METHOD,
+    LABEL_ROUTE,
+    LABEL_TASK,
+    LABEL_VARIANT,
+    WHOLE_SERVICE,
+    Handler,
+    handler_of,
+)
+from ingest.profiles.durations import DurationHistogram
+from ingest.profiles.frame_filter import FrameFilter
+from ingest.profiles.incidents import is_killed
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.sample_filter import SampleFilter
+from ingest.profiles.stacks.columns import Labels, StackProfile
+from ingest.profiles.stacks.thread_states import StateTimes, state_times
+from ingest.profiles.stacks.weighted_stacks import WeightedStacks
+from ingest.querier.observations import INSTANCE_LABELS
+from ingest.querier.query_log import QueryLog
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
+
+
+class CallComparer:
+    """One comparison of the calls of two selections. Methods raise QueryRejectedError and UnavailableError."""
+
+    def __init__(
+        self,
+        querier: Querier,
+        calls: CallReader,
+        log: QueryLog,
+        selections: Sequence[Selection],
+        counted: Sequence[CountedCalls],
+        by_method: bool = True,
+    ) -> None:
+        """``selections`` select the CPU time of both sides, and ``counted`` has their calls with all measures.
+
+        Without ``by_method``, the methods and variants of a route are judged together.
+        """
+        assert selections[1].profile_type is not None
+        self._querier, self._calls, self._log = querier, calls, log
+        self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
+        # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
+        differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
+        self._ignored = {name: "" for name in (LABEL_METHOD, LABEL_VARIANT) if name in differing or not by_method}
+        self._known = {one.handler for side in counted for one in side.series if one.handler is not None}
+        self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
+        numbers = {one: at for at, one in enumerate(self._handlers)}
+        self._column: dict[Handler | None, int] = {one: numbers[one._replace(**self._ignored)] for one in self._known}
+        self._kinds = {
+            line.handler._replace(**self._ignored): line.kind
+            for side in counted
+            for line in side.series
+            if line.handler is not None and line.kind is not CallKind.ORDINARY
+        }
+        self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
+
+    def compare(
+        self, smallest_change: float, upgrades: Callable[[], Sequence[Upgrade]] = tuple, finds_causes: bool = True
+    ) -> CallComparison:
+        """Judge each route and task. ``upgrades`` is called only if a library grew."""
+        left, right = self._sides
+        proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+        if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
+            left, right = map(self._with_instances, self._sides, self._selections, self._counted)
+            proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+        proposal = self._with_killed_calls(self._with_runs(proposal))
+        stacks = cache(self._stacks)
+        read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
+        comparison = confirmed(with_new_work(proposal, read, self._spread), read, self._states)
+        comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
+        follow = partial(with_growth, read=stacks, upgrades=upgrades)
+        return with_causes(comparison, read, follow) if finds_causes else comparison
+
+    def handler_cpu(self) -> HandlerCpu | None:
+        """Return all CPU time by handler, or None if calls are counted only for the whole service."""
+        if WHOLE_SERVICE in self._handlers:
+            return None
+        cpu_ns = np.zeros((2, len(self._handlers) + 1))
+        for at, side in enumerate(self._counted):
+            for one in side.series:
+                cpu_ns[at, self._column.get(one.handler, -1)] += 0.0 if one.cost is None else one.cost.sum()
+        means = np.array([one.mean(Measure.CPU) for one in self._sides])
+        return HandlerCpu(self._handlers, cpu_ns, np.array([one.calls for one in self._sides]), means)
+
+    def function_cpu(self, function: str) -> F64:
+        """Return a function's CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
+        cpu_ns = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(self._selections):
+            # A point covers the step that ends at it.
+            point = replace(_with_function(sel, function), start_ms=sel.end_ms)
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                cpu_ns[at, self._column_of(line.labels)] += sum(line.values)
+        return cpu_ns
+
+    def function_stacks(self, function: str) -> Sequence[PathValues]:
+        """Return the CPU stacks that contain a function, on both sides, per call of the service."""
+        selections = (_with_function(sel, function) for sel in self._selections)
+        stacks = compared_stacks(self._merged(selections), (side.calls.sum() for side in self._sides))
+        return list(map(path_values, stacks))
+
+    def _with_runs(self, proposal: Proposal) -> Proposal:
+        if CallKind.RUN not in self._kinds.values():
+            return proposal
+        runs = (runs_by_script(self._querier, self._log, sel) for sel in self._selections)
+        return with_runs(proposal, self._handlers, *runs)
+
+    def _with_killed_calls(self, proposal: Proposal) -> Proposal:
+        if not (killed := self._killed(self._selections[1])):
+            return proposal
+        left, right = map(self._summaries, self._selections)
+        earlier = self._killed(self._selections[0])
+        return with_killed_calls(proposal, {key: killed[key] for key in killed.keys() - earlier.keys()}, left, right)
+
+    def _killed(self, sel: Selection) -> Counter[Handler]:
+        """Count the calls that died with their process."""
+        sel = replace(sel, profile_type=FAILURES)
+        failures = self._log.value(self._querier.totals(sel, _length(sel), HANDLER_LABELS, by_leaf=True))
+        killed: Counter[Handler] = Counter()
+        for group, leaf, count in zip(failures.group, failures.leaf, failures.total.tolist(), strict=True):
+            if is_killed(failures.leaves[leaf]) and (at := self._column_of(failures.groups[group])) >= 0:
+                killed[self._handlers[at]] += count
+        return killed
+
+    def _summaries(self, sel: Selection) -> dict[Handler, CallSummary]:
+        """Sum all calls of a side, also those in steps without CPU samples, in which a call that hangs may end."""
+        sums: dict[Handler, CallSummary] = defaultdict(CallSummary)
+        for (group, _), summary in self._log.value(self._calls.summaries(sel, list(Measure), by_handler=True)).items():
+            if (at := self._column.get(group.handler)) is not None:
+                sums[self._handlers[at]] += summary
+        return sums
+
+    def _merged(self, selections: Iterable[Selection]) -> list[StackProfile]:
+        return [self._log.value(self._querier.merge_by_location(sel)) for sel in selections]
+
+    def _column_of(self, labels: Labels) -> int:
+        """Return the index of a series' handler, or -1 for work outside calls."""
+        return self._column.get(handler_of(dict(labels), self._known), -1)
+
+    def _side(self, sel: Selection, counted: CountedCalls) -> CallSide:
+        is_profiled = counted.source is CallSource.PROFILE
+        histograms = self._log.value(self._calls.histograms(sel, self._column_of)) if is_profiled else {}
+        steps, instances = self._totals(counted)
+        return CallSide(
+            steps,
+            merged(steps, 1) if is_profiled else instances,
+            [histograms.get(at, DurationHistogram()) for at in range(len(self._handlers))],
+            sum(float(line.cost @ line.covered) for line in counted.series if line.cost is not None),
+            has_several_instances=max(counted.instances, len(instances.calls)) > 1,
+        )
+
+    def _with_instances(self, side: CallSide, sel: Selection, counted: CountedCalls) -> CallSide:
+        if counted.instances <= 1:
+            return side
+        by_instance = self._log.value(self._calls.series(sel, _length(sel), INSTANCE_LABELS, list(Measure)))
+        return side._replace(instances=self._totals(by_instance)[1])
+
+    def _totals(self, counted: CountedCalls) -> tuple[CallTotals, CallTotals]:
+        """Sum all series by step and by instance, using only the steps that have call counts."""
+        # Only a profiler that counts calls sends the other measures. It sends no profile of a type whose total is 0.
+        has_all = all(side.source is CallSource.PROFILE for side in self._counted)
+        sent = [{measure for line in side.series for measure in line.totals.measures} for side in self._counted]
+        known = [
+            measure for measure in Measure if not MEASURE_TABLE[measure].is_optional or measure in sent[0] & sent[1]
+        ]
+        measures = known if has_all else [Measure.CPU]
+        lines = [line for line in counted.series if line.handler in self._column]
+        instances = [tuple(pair for pair in line.process if pair[0] in INSTANCE_LABELS) for line in lines]
+        row_of = {instance: row for row, instance in enumerate(dict.fromkeys(instances))}
+        by_step = CallTotals.zeros((counted.steps, len(self._handlers)), measures)
+        by_instance = CallTotals.zeros((len(row_of), len(self._handlers)), measures)
+        for line, instance in zip(lines, instances, strict=True):
+            column, covered = self._column[line.handler], line.totals.map(partial(np.multiply, line.covered))
+            by_step.add((slice(None), column), covered)
+            by_instance.add((row_of[instance], column), covered.map(np.sum))
+        return by_step, by_instance
+
+    def _selecting(self, handler: Handler) -> tuple[tuple[Matcher, ...], list[bool]]:
+        """Return the matchers for a handler or the whole service, and a mask of the handlers that they select."""
+        matchers = handler.matchers if self._ignored else handler.exact_matchers
+        is_chosen = [one == handler for one in self._handlers]
+        if not any(is_chosen):
+            # All requests, or else all tasks. Idle threads have wall time too, and must be left out.
+            label = min((one.label for one in self._handlers), key=lambda name: name != LABEL_ROUTE)
+            matchers, is_chosen = (Matcher(label, "!=", ""),), [one.label == label for one in self._handlers]
+        return matchers, is_chosen
+
+    def _spread(self, handler: Handler, function: str) -> WorkSpread:
+        (matchers, is_chosen), counted = self._selecting(handler), self._counted[1]
+        sel, first_ms = _with_function(self._selections[1], function), int(counted.edges_ms[1]) - 1
+        sel = replace(sel, matchers=(*sel.matchers, *matchers), start_ms=first_ms)
+        group_by = (*HANDLER_LABELS, *INSTANCE_LABELS)
+        lines = self._log.value(self._querier.select_series(sel, counted.step_ms, group_by, None, False))
+        cpu_ns = np.zeros((counted.steps, len(self._handlers) + 1))
+        for line in lines:
+            steps = (np.array(line.timestamps_ms, np.int64) - first_ms) // counted.step_ms
+            cpu_ns[steps, self._column_of(line.labels)] += line.values
+        both = np.stack((cpu_ns[:, :-1], self._sides[1].steps.calls), axis=2)[:, is_chosen]
+        instances = {tuple(pair for pair in line.labels if pair[0] in INSTANCE_LABELS) for line in lines}
+        return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
+
+    def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
+        kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
+        return compared_stacks(*self._profiles(handler, kind))
+
+    def _states(self, handler: Handler) -> Sequence[StateTimes]:
+        return list(map(state_times, *self._profiles(handler, THREAD_STATES)))
+
+    def _profiles(self, handler: Handler, kind: ProfileType | None) -> tuple[list[StackProfile], list[float]]:
+        """Return a handler's profile of one type and its number of calls, at least 1, for both sides."""
+        matchers, is_chosen = self._selecting(handler)
+        selections = (replace(sel, matchers=(*sel.matchers, *matchers), profile_type=kind) for sel in self._selections)
+        profiles = [self._log.value(self._calls.stacks(sel)) for sel in selections]
+        return profiles, [max(1.0, side.calls[is_chosen].sum()) for side in self._sides]
+
+
+def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
+    """Read the runs that ended in a selection."""
+    summaries = defaultdict(list)
+    for run in read_runs(IncidentReader(querier, log.value), sel):
+        summaries[Handler(LABEL_TASK, run.script)].append(run.summary)
+    return summaries
+
+
+def _with_function(sel: Selection, function: str) -> Selection:
+    return replace(sel, choice=SampleFilter(frame_filter=FrameFilter((function,))))
+
+
+def _length(sel: Selection) -> int:
+    return sel.end_ms - sel.start_ms + 1

@@ -1,0 +1,133 @@
+"""Gives the verdict on a release. Pages, reports, notifications, MCP and ``phlare compare`` all get it from here."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache, partial
+from typing import Final, Protocol
+
+import numpy as np
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.calls.series import CallSource, CountedCalls
+from ingest.insights.calls.steps import step_length_ms, with_profiles
+from ingest.insights.releases.analysis.call_changes import CallComparison
+from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.insights.releases.analysis.counted import with_calls
+from ingest.insights.releases.analysis.script_runs import run_ratio
+from ingest.insights.releases.analysis.upgrades import Upgrade
+from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
+from ingest.insights.releases.function_comparer import FunctionComparer
+from ingest.insights.releases.packages import read_upgrades, with_upgrades
+from ingest.profiles.incidents import RUNS
+from ingest.querier.observations import STEPS, refined_step_ms
+from ingest.querier.query_log import QueryLog
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryRejectedError, QueryResult, Selection
+from ingest.time_units import MS_PER_SECOND
+
+#: Profiles that are closer in time than this count as one observation.
+_MIN_STEP_MS: Final = 5 * MS_PER_SECOND
+#: Read around the CPU profiles, because an upload with calls has no CPU profile if no sample fell into it.
+_MARGIN_MS: Final = 60 * MS_PER_SECOND
+
+
+class Comparer(Protocol):
+    """Compares two selections. A :class:`FunctionComparer` implements this by comparing functions only."""
+
+    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
+        """See :meth:`FunctionComparer.compare`."""
+
+
+class PerCallComparer:
+    """Compares routes and tasks, in addition to functions.
+
+    Thread-safe. All methods raise QueryRejectedError and UnavailableError.
+    """
+
+    def __init__(self, querier: Querier, calls: CallReader) -> None:
+        self._querier = querier
+        self._calls = calls
+        self._functions = FunctionComparer(querier)
+
+    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
+        """Return the handlers and functions that changed."""
+        if right.profile_type is None:
+            return self._functions.compare(left, right, smallest_change)
+        log, is_cpu_time = QueryLog(), right.profile_type.is_cpu_time
+        sides = [self._narrowed(sel, log) if is_cpu_time else sel for sel in (left, right)]
+        by_function = self._functions.compare(sides[0], sides[1], smallest_change)
+        if not is_cpu_time and by_function.value.verdict is ComparisonVerdict.UNSURE:
+            narrowed = [self._narrowed(sel, log) for sel in sides]
+            if narrowed != sides:
+                retried = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
+                # Narrowing changes a gauge's averages, so it must gain a verdict.
+                by_function = by_function if retried.value.verdict is ComparisonVerdict.UNSURE else retried
+        if is_cpu_time and (ratio := self._run_ratio(by_function.value, sides, log)) is not None:
+            by_function = self._functions.compare(sides[0], sides[1], smallest_change, run_ratio=ratio)
+        comparison, upgrades = log.value(by_function), read_upgrades(self._querier, log, left, right)
+        if is_cpu_time:
+            comparison = self._with_calls(comparison, sides, log, smallest_change, upgrades)
+        comparison = with_upgrades(self._querier, log, comparison, sides[1], upgrades)
+        return replace(log.result(comparison), profiles=by_function.profiles)
+
+    def compare_calls(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[CallComparison]:
+        """Return the same handlers as :meth:`compare`, without comparing functions. Both sides select CPU time."""
+        log = QueryLog()
+        calls = self._call_comparer([self._narrowed(sel, log) for sel in (left, right)], log)
+        if isinstance(calls, str):
+            return log.result(CallComparison(None, (), calls))
+        return log.result(calls.compare(smallest_change, cache(lambda: read_upgrades(self._querier, log, left, right))))
+
+    def _with_calls(
+        self,
+        comparison: Comparison,
+        sides: Sequence[Selection],
+        log: QueryLog,
+        smallest_change: float,
+        upgrades: Sequence[Upgrade],
+    ) -> Comparison:
+        try:
+            if isinstance(calls := self._call_comparer(sides, log), str):
+                return replace(comparison, why_not_per_call=calls)
+            return with_calls(comparison, calls.compare(smallest_change, lambda: upgrades), calls, smallest_change)
+        except QueryRejectedError as error:
+            return replace(comparison, why_not_per_call=str(error))
+
+    def _run_ratio(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> float | None:
+        """Return :func:`run_ratio`. Runs are read only if a function changed."""
+        if not any(finding.is_certain for finding in comparison.findings):
+            return None
+        try:
+            runs = [runs_by_script(self._querier, log, sel) for sel in sides]
+        except QueryRejectedError:  # the comparison of functions is valid without runs
+            return None
+        return run_ratio(runs, (comparison.left.total, comparison.right.total))
+
+    def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
+        """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""
+        start_ms, end_ms = self._querier.bounds(sel)
+        filled = log.value(with_profiles(self._querier, sel))
+        margin_ms = max(_MARGIN_MS, (STEPS * _MIN_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
+        last_ms = min(end_ms, filled.end_ms + margin_ms)
+        if last_ms < end_ms:  # a script's run is counted at its end, which may be long after its last CPU sample
+            later = replace(sel, profile_type=RUNS, start_ms=last_ms, end_ms=end_ms)
+            last_ms += int(log.value(self._querier.totals(later, 1, ())).step.max(initial=0))
+        return replace(sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=last_ms)
+
+    def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
+        """Read the calls of both sides. If a side has none, return the reason."""
+        counted = self._querier.both(*(partial(self._counted, sel, log) for sel in sides))
+        if (without := next((side for side in counted if side.source is CallSource.NONE), None)) is not None:
+            return without.problem
+        return CallComparer(self._querier, self._calls, log, sides, counted)
+
+    def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
+        step_ms = step_length_ms(sel, STEPS, 1)
+        counted = log.value(self._calls.series(sel, step_ms, measures=list(Measure)))
+        filled = int(np.count_nonzero(sum(line.totals.calls for line in counted.series)))
+        if 2 * filled < counted.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
+            return log.value(self._calls.series(sel, finer_ms, measures=list(Measure)))
+        return counted

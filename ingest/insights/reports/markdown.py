@@ -1,0 +1,60 @@
+"""Renders a document as Markdown, for wikis and pull requests. Charts become text, since inline images are
+not shown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+from urllib.parse import quote
+
+from ingest.insights.reports.document import Cell, Document, Section, Table, Text
+from ingest.text.chat_text import escape_for
+
+#: Escapes a name for Markdown: anything but plain words becomes inline code.
+escape: Final = escape_for("")
+
+
+def as_markdown(document: Document) -> str:
+    """Render a document whose names have been escaped with :data:`escape`."""
+    return "\n\n".join(filter(None, _blocks(document))) + "\n"
+
+
+def _blocks(document: Document) -> Iterator[str]:
+    yield f"# {document.title}"
+    yield document.subtitle
+    yield from (f"> {one}" for one in document.warnings)
+    yield "\n".join(f"- {one}" for one in document.summary)
+    yield " · ".join(
+        f"{one.title}: **{one.value}**" + (f" ({one.note})" if one.note else "") for one in document.figures
+    )
+    if document.chart is not None:
+        yield f"Cores over time: {document.chart.bars}"
+    for section in document.sections:
+        yield from _section(section)
+    yield " ".join(document.footnotes)
+
+
+def _section(section: Section) -> Iterator[str]:
+    yield f"## {section.title}" + (f" ({section.verdict})" if section.verdict else "")
+    yield section.lead and f"**{section.lead}**"
+    yield " ".join(section.sentences)
+    yield "" if section.table is None else _table(section.table)
+    yield "" if section.link is None else _text(section.link)
+
+
+def _table(table: Table) -> str:
+    rows = [
+        [one.title for one in table.columns],
+        ["---:" if one.kind == "number" else "---" for one in table.columns],
+        *([_cell(one) for one in row] for row in table.rows),
+    ]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
+def _cell(cell: Cell) -> str:
+    return cell.chart.bars if cell.chart is not None else ", ".join(map(_text, cell.lines)).replace("|", "\\|")
+
+
+def _text(one: Text) -> str:
+    return f"[{one.text}]({quote(one.url, safe='%/:?&=#+,@~;')})" if one.url else one.text

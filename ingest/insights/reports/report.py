@@ -1,0 +1,201 @@
+"""Computes the data of a report: each service's usage in a period, what changed, and in which release."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+from urllib.parse import urlencode
+
+import numpy as np
+
+from ingest.insights.findings.thresholds import MIN_CORES, MORE_THAN_USUAL
+from ingest.insights.releases.call_costs import CallCosts, CallTable
+from ingest.insights.releases.comparer import Comparer
+from ingest.insights.releases.detection import Release
+from ingest.insights.reports.explanation import Explainer, Explanation
+from ingest.insights.service_stats.usage import Period, Steps, Usage, UsageReader, average
+from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.repositories import RepositoryRule
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
+from ingest.time_units import MS_PER_HOUR
+
+#: Maximum number of comparisons in a report, and of comparisons with flame graphs.
+MAX_COMPARED: Final = 30
+MAX_DRAWN: Final = 5
+#: A rise by this fraction of all cores is reported even if it is below the absolute threshold.
+_PART_OF_ALL: Final = 0.02
+#: Maximum length of each side of a comparison. One day covers the daily load cycle.
+_SIDE_MS: Final = 24 * MS_PER_HOUR
+
+
+class Candidate(NamedTuple):
+    """A possible change to examine: a new release, or a service whose usage has risen."""
+
+    usage: Usage
+    release: Release | None
+    left: Selection
+    right: Selection
+    cores: float  #: average of the right side while it ran
+    rise: float  #: in cores, not adjusted for load
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A candidate with the result of its comparison."""
+
+    of: Candidate
+    explanation: Explanation
+
+    @property
+    def added_cores(self) -> float | None:
+        """The CPU usage in cores that the changes added at equal load, or None if no cause was identified."""
+        share = self.explanation.added_by_change
+        return None if share is None else self.of.cores * share
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The data of a report on one service or on all services."""
+
+    tenant: str
+    service: str  #: empty = all
+    asked: Period
+    period: Period  #: the part of the requested period that the figures cover
+    services: Sequence[Usage]
+    before: Steps | None  #: cores in the previous period; None if it has too few profiles
+    memory: dict[str, float]  #: bytes in use, by service
+    running: dict[str, str]  #: the release at the end of the period, by service
+    without_cpu: Sequence[str]  #: services without CPU profiles
+    events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
+    not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
+    failures: tuple[str, ...] = ()  #: errors that left parts of the report out
+    graph: FlameGraph | None = None  #: only in a report on one service
+    calls: CallTable | None = None  #: only in a report on one service
+
+    @property
+    def cores(self) -> float:
+        """The total CPU usage of all services in cores, averaged over the period."""
+        return sum(one.cores for one in self.services)
+
+    @property
+    def cores_before(self) -> float | None:
+        """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
+        return None if self.before is None else average(self.before)
+
+    @property
+    def path(self) -> str:
+        """The URL path of the report's page."""
+        parameters = {"service": self.service, "from": self.asked.from_ms, "until": self.asked.until_ms}
+        return f"/report?{urlencode({name: value for name, value in parameters.items() if value})}"
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """Builds the reports of a tenant."""
+
+    querier: Querier
+    comparer: Comparer
+    tenant: str
+    release_label: str
+    repositories: Sequence[RepositoryRule]
+    has_time: Callable[[], bool]  #: whether there is time for another comparison
+    call_costs: CallCosts | None = None
+
+    def report(self, service: str, requested: Period) -> Report:
+        """Build a report. Raises QueryRejectedError or UnavailableError if the usage cannot be read.
+
+        Later errors are recorded in the report's ``failures``.
+        """
+        reader = UsageReader(self.querier, (self.tenant,), _of_service(service) if service else (), self.release_label)
+        period, services, before = reader.read(requested)
+        without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
+        memory = {
+            name: usage.average.value for name, usage in reader.memory(period.from_ms + 1, period.until_ms).items()
+        }
+        running = {name: current.value for name, current in reader.running(period, services).items()}
+        report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
+        explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
+        least = min(MIN_CORES, _PART_OF_ALL * report.cores)
+        candidates = [one for usage in services for one in self._candidates(usage, period, least)]
+        candidates.sort(key=lambda one: -abs(one.rise))
+        events: list[Event] = []
+        for one in candidates[:MAX_COMPARED]:
+            if self.has_time():
+                with _noting(failures):
+                    events.append(Event(one, explainer.compared(one.left, one.right)))
+        left_out = len(candidates) - len(events)
+        # Do not report a rise separately if a slower release explains it.
+        slower = {one.of.usage.name for one in events if one.of.release and (one.added_cores or 0.0) > 0}
+        events = [one for one in events if one.of.release or one.of.usage.name not in slower]
+        events.sort(key=lambda one: (one.added_cores is None, -(one.added_cores or 0.0), -one.of.rise))
+        for at, event in enumerate(events):
+            if event.added_cores is not None and (at == 0 or self.has_time()):
+                with _noting(failures):
+                    found = explainer.with_lines(event.explanation)
+                    events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MAX_DRAWN else found)
+        if service and services:
+            whole_period = self._selection(services[0], period.from_ms, period.until_ms)
+            with _noting(failures):
+                report = replace(report, graph=explainer.graph(whole_period))
+            if self.call_costs is not None:
+                with _noting(failures):
+                    report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
+        return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
+
+    def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
+        releases = usage.releases(period, period.from_ms)
+        yield from (self._of_release(usage, period, one) for one in releases)
+        before = usage.line_before
+        if before is None:
+            return
+        rise = usage.cores - average(before)
+        if rise >= max(least_cores, MORE_THAN_USUAL * average(before)):
+            # Compare the day with the largest rise with the same day of the previous period.
+            steps = min(period.steps, max(1, _SIDE_MS // period.step_ms))
+            more = np.convolve(np.nan_to_num(usage.line - before), np.ones(steps), "valid")
+            first = int(np.argmax(more))
+            left, right = (
+                self._selection(usage, of.time_of(first), of.time_of(first + steps)) for of in (period.before, period)
+            )
+            yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
+
+    def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
+        """Return a :class:`Candidate` that compares a release with the previous release.
+
+        The range for the new release is its first day, or its whole lifetime if that is shorter. The baseline range
+        starts before the release by the same length of time, and by at least one hour.
+        """
+        first = period.step_of(release.first_seen_ms)
+        line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]
+        steps = int(np.flatnonzero(np.isfinite(line))[-1]) + 1
+        until_ms = period.time_of(first + steps)
+        from_ms = max(1, release.first_seen_ms - max(MS_PER_HOUR, steps * period.step_ms))
+        left, right = (
+            self._selection(usage, start_ms, until_ms, Matcher(self.release_label, "=", value))
+            for start_ms, value in ((from_ms, release.before), (release.first_seen_ms, release.value))
+        )
+        earlier = usage.line_before if usage.line_before is not None else np.full(period.steps, np.nan)
+        both, at = np.concatenate([earlier, usage.line]), period.steps + first
+        rise = average(both[at : at + steps]) - average(both[at - steps : at])
+        return Candidate(usage, release, left, right, float(np.nanmean(line)), rise)
+
+    def _selection(self, usage: Usage, from_ms: int, until_ms: int, *more: Matcher) -> Selection:
+        return Selection((self.tenant,), (*_of_service(usage.name), *more), usage.cpu_type, from_ms + 1, until_ms)
+
+
+def _of_service(name: str) -> tuple[Matcher, ...]:
+    return (Matcher(LABEL_SERVICE_NAME, "=", name),)
+
+
+@contextmanager
+def _noting(failures: list[str]) -> Iterator[None]:
+    """Suppress a query error, and append its message to ``failures``."""
+    try:
+        yield
+    except (QueryRejectedError, UnavailableError) as error:
+        failures.append(str(error))

@@ -1,0 +1,162 @@
+"""Finds when each service and each of its releases sent profiles.
+
+Rates are averages over that period, so that a service that has just started does not seem idle.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import pairwise
+from statistics import median_low
+from typing import Final, NamedTuple
+
+from ingest.insights.calls.steps import SHORT_PERIOD_MS
+from ingest.insights.service_stats.reader import PageReader, including
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+
+#: Longer ranges are read in whole UTC hours, which roll-ups can serve.
+HOURLY_MS: Final = 13 * MS_PER_HOUR
+#: The finest step, which divides the usual upload intervals.
+_FINE_MS: Final = 5 * MS_PER_SECOND
+_STEPS: Final = 720
+#: The first and last step of a period with fewer steps are read again in fine steps. This bounds its error to 2 %.
+_EXACT_STEPS: Final = 100
+#: How far before the range the previous release is searched for; the longest that the query limits allow is used.
+_LOOK_BACKS_MS: Final = (7 * MS_PER_DAY, MS_PER_DAY, 3 * MS_PER_HOUR)
+
+
+class ReleasePeriod(NamedTuple):
+    """The start of a release's first step with profiles, and the end of its last."""
+
+    name: str
+    start_ms: int
+    end_ms: int
+
+
+@dataclass(frozen=True)
+class ServiceActivity:
+    """The totals of one service and profile type over time."""
+
+    #: By release, then by the start and exclusive end of a step. Steps differ in length.
+    steps: dict[str, dict[tuple[int, int], int]] = field(default_factory=lambda: defaultdict(dict))
+
+    @cached_property
+    def totals(self) -> list[tuple[tuple[int, int], int]]:
+        """The steps in time order, each with its sum over all releases."""
+        totals: Counter[tuple[int, int]] = Counter()
+        for steps in self.steps.values():
+            totals.update(steps)
+        return sorted(totals.items())
+
+    @cached_property
+    def total(self) -> int:
+        """The sum of all values."""
+        return sum(sum(steps.values()) for steps in self.steps.values())
+
+    @cached_property
+    def interval_ms(self) -> int:
+        """The usual time between profiles, or 0 if the steps are too long or too few to show it."""
+        steps = [step for step, _ in self.totals]
+        finest = min(end - start for start, end in steps)
+        gaps = [later - start for (start, end), (later, _) in pairwise(steps) if end - start == finest]
+        return usual if (usual := median_low(gaps or [0])) > finest else 0
+
+    @cached_property
+    def period(self) -> tuple[int, int]:
+        """The start of the first profile and the end of the last, which is taken to be as long as the others."""
+        steps = [step for step, _ in self.totals]
+        return steps[0][0], max(steps[-1][1], steps[-1][0] + min(self.interval_ms, MS_PER_MINUTE))
+
+    @cached_property
+    def releases(self) -> list[ReleasePeriod]:
+        """The named releases, newest first."""
+        periods = [ReleasePeriod(name, min(steps)[0], max(steps)[1]) for name, steps in self.steps.items() if name]
+        return sorted(periods, key=lambda period: (period.start_ms, period.end_ms, period.name), reverse=True)
+
+    def seen(self) -> dict[str, list[int]]:
+        """Return the end times of each named release's steps, in ascending order."""
+        return {name: sorted(end for _, end in steps) for name, steps in self.steps.items() if name}
+
+    def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
+        """Return the activity with one step replaced by the finer steps that it consists of."""
+        steps = {name: {at: total for at, total in own.items() if at != step} for name, own in self.steps.items()}
+        return ServiceActivity(self.steps | {name: steps.get(name, {}) | own for name, own in finer.steps.items()})
+
+
+def aligned(sel: Selection, is_moving: bool = False) -> Selection:
+    """Round the start of a long range up to a whole hour.
+
+    A short range that moves with the clock is rounded up to a whole step, so that each page load sees the same steps.
+    """
+    unit_ms = MS_PER_HOUR if sel.end_ms - sel.start_ms > HOURLY_MS else step_of(sel) if is_moving else 1
+    return replace(sel, start_ms=min(sel.end_ms, -(-sel.start_ms // unit_ms) * unit_ms))
+
+
+def step_of(sel: Selection) -> int:
+    """Return the step in which the activity of a range is read."""
+    length_ms = sel.end_ms - sel.start_ms
+    unit_ms = MS_PER_HOUR if length_ms > HOURLY_MS else _FINE_MS
+    return unit_ms * max(1, round(length_ms / (_STEPS * unit_ms)))
+
+
+def read_activity(reader: PageReader, sel: Selection, services: Collection[str]) -> dict[str, ServiceActivity]:
+    """Return the activity of those of ``services`` that have profiles of the selection's type."""
+    step_ms = step_of(sel)
+    activities = _read(reader, sel, services, step_ms)
+    edges: dict[tuple[int, int], set[str]] = defaultdict(set)
+    for name, activity in activities.items():
+        steps = [step for step, _ in activity.totals]
+        if step_ms > _FINE_MS and steps[-1][1] - steps[0][0] < _EXACT_STEPS * step_ms:
+            edges[steps[0]].add(name)
+            edges[steps[-1]].add(name)
+    for step, names in edges.items():
+        within = replace(sel, start_ms=step[0], end_ms=min(sel.end_ms, step[1] - 1))
+        for name, finer in _read(reader, within, names, _FINE_MS).items():
+            activities[name] = activities[name].refined(step, finer)
+    return activities
+
+
+def read_short_periods(
+    reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
+) -> dict[str, tuple[int, int]]:
+    """Return the exact period of each service that ran briefly, if its profiles have durations."""
+    short = {
+        name: activity.period
+        for name, activity in activities.items()
+        if activity.period[1] - activity.period[0] < SHORT_PERIOD_MS
+    }
+    if not short or sel.is_gauge:
+        return {}
+    starts, ends = zip(*short.values(), strict=True)
+    sel = replace(including(sel, short), start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
+    exact = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
+    periods = {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in exact.items()}
+    return {name: periods[name] for name in short.keys() & periods.keys()}
+
+
+def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[ReleasePeriod]:
+    """Return the releases of a service in the days before the range, to the hour, newest first."""
+    for back_ms in _LOOK_BACKS_MS:
+        start_ms = max(1, (sel.start_ms - back_ms) // MS_PER_HOUR + 1) * MS_PER_HOUR
+        earlier = replace(sel, start_ms=start_ms, end_ms=max(1, sel.start_ms - 1))
+        if reader.querier.reads_all_of(earlier):
+            return _read(reader, earlier, [service], MS_PER_HOUR).get(service, ServiceActivity()).releases
+    return []
+
+
+def _read(reader: PageReader, sel: Selection, services: Collection[str], step_ms: int) -> dict[str, ServiceActivity]:
+    totals = reader.log.value(reader.querier.totals(including(sel, services), step_ms, reader.by_release))
+    keys = [
+        (label_value(labels, LABEL_SERVICE_NAME), label_value(labels, reader.release_label)) for labels in totals.groups
+    ]
+    activities: Mapping[str, ServiceActivity] = defaultdict(ServiceActivity)
+    starts = (sel.start_ms + totals.step * step_ms).tolist()
+    for group, start_ms, total in zip(totals.group.tolist(), starts, totals.total.tolist(), strict=True):
+        service, release = keys[group]
+        activities[service].steps[release][start_ms, start_ms + step_ms] = total
+    return {name: activity for name, activity in activities.items() if name in services}

@@ -1,0 +1,125 @@
+"""Splits the measured duration of a call into CPU time, SQL time and other waiting, by line of application code.
+
+The duration and the SQL time are measured, and CPU time is sampled densely. What they leave is the waiting time. The
+sparser wall samples only decide how that is divided among the lines, so the parts always add up to the duration.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.insights.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+
+#: Time for which there is no stack. The profiler uses the same frame.
+NOT_SAMPLED: Final = CallSite("[not sampled]", "", 0)
+#: A negative remainder: CPU time and SQL time together exceed the duration.
+OVERLAP: Final = CallSite("[overlap]", "", 0)
+#: If the wall samples exceed the duration by this factor, they count some time twice.
+_COUNTED_TWICE: Final = 1.2
+#: About ten wall samples at the default rate.
+_ENOUGH_SAMPLED_NS: Final = 500_000_000
+#: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.
+_MAX_MISSED_NS: Final = 150_000_000
+
+
+def split_duration(
+    duration: float, wall: Sequence[StackCost], cpu: Sequence[StackCost], sql: Sequence[StackCost]
+) -> list[StackCost]:
+    """Return costs that add up to ``duration``. All arguments are in the same unit."""
+    if sql:  # the CPU time of a driver or an embedded database is part of the query's duration
+        cpu = [one for one in cpu if not one.is_in_query]
+    busy = [*cpu, *sql]
+    budget = duration - _total(busy)
+    if budget < 0:
+        return [*busy, StackCost(NO_SITE, OVERLAP, CostKind.OTHER, budget)]
+    wall = [one for one in wall if (one.line, one.leaf) != (NO_SITE, NOT_SAMPLED)]
+    busy_at = _by_line(busy)
+    waits = {line: _waiting(costs, busy_at[line], bool(sql)) for line, costs in _by_line(wall).items()}
+    outside = waits.pop(NO_SITE, [])
+    own = [one for costs in waits.values() for one in costs]
+    if _total(wall) > _COUNTED_TWICE * duration:
+        # The framework awaited a thread or a task whose own stack was sampled too.
+        outside = _at_most(outside, budget - _total(own))
+    waiting = _at_most([*own, *outside], budget)
+    return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
+
+
+def with_compiled_queries(
+    cpu: Sequence[StackCost], sql: Iterable[StackCost], wall: Iterable[StackCost]
+) -> list[StackCost]:
+    """Mark the CPU time inside the queries of a driver that has no Python frames, such as ``sqlite3``.
+
+    It is sampled in the frame that calls the driver, and is at most the measured duration of that frame's queries.
+    The frame may also work outside them, as in ``execute(...).fetchall()``, so they get their share of its wall time.
+    """
+    measured: dict[CallSite, float] = defaultdict(float)
+    for cost in sql:
+        callers = cost.stack()[1:2] if cost.leaf.file == STATEMENT_FILE else [cost.leaf]
+        if callers and not cost.is_in_query:
+            measured[callers[0]] += cost.value
+    elapsed: dict[CallSite, float] = defaultdict(float)
+    for cost in wall:
+        elapsed[cost.leaf] += cost.value
+    shares = {site: value / max(value, elapsed[site]) for site, value in measured.items() if value}
+    marked = []
+    for cost in cpu:
+        if not cost.is_in_query and (inside := min(cost.value * shares.get(cost.leaf, 0), measured[cost.leaf])) > 0:
+            measured[cost.leaf] -= inside
+            marked.append(replace(cost, value=inside, is_in_query=True))
+            cost = replace(cost, value=cost.value - inside)
+        marked.append(cost)
+    return marked
+
+
+def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:
+    """Let the calls that have samples stand for those that ended between two samples, if there are enough samples.
+
+    ``wall`` is in nanoseconds per call.
+    """
+    sampled = [one for one in wall if one.leaf != NOT_SAMPLED]
+    if _total(sampled) * calls < _ENOUGH_SAMPLED_NS or _total(wall) - _total(sampled) > _MAX_MISSED_NS:
+        return list(wall)
+    factor = _total(wall) / _total(sampled)
+    return [one.times(factor) for one in sampled]
+
+
+def sampled_sql(wall: Iterable[StackCost]) -> list[StackCost]:
+    """Estimate SQL time from wall samples, for calls whose queries were not recorded separately."""
+    return [replace(one, kind=CostKind.SQL) for one in wall if one.is_in_query]
+
+
+def _waiting(wall: Sequence[StackCost], busy: Sequence[StackCost], has_sql: bool) -> list[StackCost]:
+    """Return the part of one line's wall time that is neither CPU time nor SQL time, by leaf."""
+    left: dict[CallSite, float] = defaultdict(float)
+    for one in busy:
+        left[one.leaf] += one.value
+    found = []
+    for one in wall:
+        if not (has_sql and one.is_in_query):
+            used = min(one.value, left[one.leaf])
+            left[one.leaf] -= used
+            found.append(replace(one, value=one.value - used))
+    return _at_most(found, _total(wall) - _total(busy))
+
+
+def _at_most(costs: list[StackCost], limit: float) -> list[StackCost]:
+    """Scale costs down so that their sum does not exceed ``limit``."""
+    if limit <= 0:
+        return []
+    total = _total(costs)
+    return costs if total <= limit else [one.times(limit / total) for one in costs]
+
+
+def _by_line(costs: Iterable[StackCost]) -> dict[CallSite, list[StackCost]]:
+    found: dict[CallSite, list[StackCost]] = defaultdict(list)
+    for one in costs:
+        found[one.line].append(one)
+    return found
+
+
+def _total(costs: Iterable[StackCost]) -> float:
+    return sum(one.value for one in costs)

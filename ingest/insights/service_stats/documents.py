@@ -1,0 +1,214 @@
+"""A service's endpoints and an endpoint's lines as JSON documents, with the figures of their pages."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.runs import previous_run, read_runs
+from ingest.insights.releases.analysis.upgrades import Upgrade
+from ingest.insights.releases.packages import read_upgrades
+from ingest.insights.service_stats.baselines import BEFORE
+from ingest.insights.service_stats.endpoints import (
+    baseline_calls,
+    baseline_handlers,
+    breakdowns,
+    run_costs,
+    slow_instance,
+    total_durations,
+)
+from ingest.insights.service_stats.line_table import (
+    NAMED_ROWS,
+    LineCosts,
+    LineRow,
+    explained_growth,
+    has_own_code,
+    line_rows,
+    time_parts,
+)
+from ingest.insights.service_stats.reader import PageReader, narrowed
+from ingest.insights.service_stats.scope import ComparedService, read_compared
+from ingest.insights.service_stats.services import with_calls
+from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind
+from ingest.insights.service_stats.stalls import read_stalls
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.labels.labels import label_value
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.types import QueryRejectedError, Selection
+
+Document = dict[str, Any]
+
+_MAX_LEAVES: Final = 4
+_MAX_SUGGESTED: Final = 8
+
+
+def read_service(reader: PageReader, sel: Selection, name: str, release: str, baseline: str) -> ComparedService:
+    """Return a service with its calls. Raises QueryRejectedError if it, the release or the baseline has no profiles."""
+    compared = read_compared(reader, sel, name, release, baseline)
+    if compared is None:
+        raise _rejected(f"The service {name} has no profiles in this time range.")
+    if compared.notices:
+        raise _rejected(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
+    return replace(compared, service=with_calls(reader, compared.whole, [compared.service], by_handler=True)[0])
+
+
+def endpoints_document(compared: ComparedService) -> Document:
+    """List the routes and tasks of a service by their total duration."""
+    service = compared.service
+    now, before, kinds = service.handlers(compared.release), baseline_handlers(compared), service.kinds()
+    endpoints = [
+        {
+            **_handler(handler),
+            "kind": kinds.get(handler, CallKind.ORDINARY),
+            "calls": _calls(now[handler]),
+            "baseline_calls": _calls(before[handler]) if handler in before else None,
+        }
+        for handler in total_durations(service, compared.release)
+    ]
+    return {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
+
+
+def lines_document(compared: ComparedService, title: str) -> Document:
+    """Split the mean duration of an endpoint by line. Without a title, the one with the largest total is chosen.
+
+    Raises QueryRejectedError unless exactly one route or task has this title or name.
+    """
+    service, handler = compared.service, _chosen(compared, title)
+    sel, summary = narrowed(compared.now, *handler.exact_matchers), service.handlers(compared.release)[handler]
+    in_range = service.handlers(compared.baseline_release).get(handler, CallSummary())
+    before, earlier = baseline_calls(compared, handler, in_range)
+    now, old = (breakdown.costs for breakdown in breakdowns(compared, sel, summary, before, earlier))
+    outlier, rows = slow_instance(compared, sel), line_rows(now, old, has_own_code((*now, *old)))
+    upgrades = read_upgrades(compared.reader.querier, compared.reader.log, before, sel) if before else ()
+    return {
+        **_sides(compared, before is not None),
+        **_handler(handler),
+        "calls": _calls(summary),
+        "baseline_calls": _calls(earlier) if before else None,
+        "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
+        "lines": [_line(row, rows, upgrades) for row in rows],
+    }
+
+
+def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Document:
+    """Like :func:`lines_document`, for one run of a script beside another; by default beside the previous one.
+
+    Raises QueryRejectedError if a run did not end in the range.
+    """
+    reader, sel = IncidentReader(compared.reader.querier, compared.reader.log.value), compared.whole
+    runs = {run.id: run for run in read_runs(reader, sel)}
+    for wanted in filter(None, (run_id, baseline_id)):
+        if wanted not in runs:
+            raise _rejected(
+                f"No run has the id {wanted} in this time range. List the runs, or start the range earlier."
+            )
+    run = runs[run_id]
+    baseline = runs[baseline_id] if baseline_id else previous_run(reader, sel, run, list(runs.values()))
+    now, old = run_costs(compared, run), run_costs(compared, baseline) if baseline else []
+    rows = line_rows(now, old, has_own_code((*now, *old)))
+    return {
+        "service": compared.service.name,
+        "release": label_value(run.labels, compared.reader.release_label),
+        "baseline": f"the run {baseline.id}" if baseline else "",
+        "from_ms": run.start_ms,
+        "until_ms": run.end_ms,
+        **dict.fromkeys(("baseline_warning", "stalls", "outlier")),
+        **_handler(Handler(LABEL_TASK, run.script)),
+        "calls": _calls(run.summary),
+        "baseline_calls": _calls(baseline.summary) if baseline else None,
+        "lines": [_line(row, rows, ()) for row in rows],
+    }
+
+
+def _chosen(compared: ComparedService, title: str) -> Handler:
+    summaries = compared.service.handlers(compared.release)
+    timed = [
+        handler
+        for handler in total_durations(compared.service, compared.release)
+        if summaries[handler].total(Measure.DURATION)
+    ]
+    if not timed:
+        raise _rejected(f"The service {compared.service.name} has no timed calls in this time range.")
+    matches = [handler for handler in timed if title in ("", handler.title)][:1]
+    matches = matches or [handler for handler in timed if handler.name == title]
+    if len(matches) != 1:
+        titles = ", ".join(handler.title for handler in (matches or timed)[:_MAX_SUGGESTED])
+        raise _rejected(
+            f"{'Several endpoints are' if matches else 'No endpoint is'} named {title}. Choose from: {titles}."
+        )
+    return matches[0]
+
+
+def _sides(compared: ComparedService, has_baseline_calls: bool) -> Document:
+    warning, stalls = None, read_stalls(compared)
+    if compared.baseline and not has_baseline_calls:
+        advice = "Choose another baseline."
+        if compared.baseline_name == BEFORE:
+            advice = "Start the range when the change began, with --from (`from` in MCP and the API)."
+        warning = f"Nothing is compared: there are no such calls in {compared.baseline}. {advice}"
+    return {
+        "service": compared.service.name,
+        "release": compared.release,
+        "baseline": compared.baseline,
+        "from_ms": compared.whole.start_ms,
+        "until_ms": compared.whole.end_ms,
+        "baseline_warning": warning,
+        "stalls": stalls and stalls._asdict() | {"cause": stalls.cause.text},
+    }
+
+
+def _handler(handler: Handler) -> Document:
+    return {"title": handler.title, "labels": handler.labels}
+
+
+def _calls(summary: CallSummary) -> Document:
+    means = {info.json_name: summary.mean_or_none(measure) for measure, info in MEASURE_TABLE.items()}
+    return {"count": summary.calls, **means, "median_ns": summary.median_ns, "p95_ns": summary.p95_ns}
+
+
+def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) -> Document:
+    site = row.shown.site
+    explanation = explained_growth(row, rows, upgrades) if upgrades else None
+    upgrade = explanation[1].upgrade if explanation else None
+    callers = [
+        {"name": f"{caller.function} ({caller.position})", "mean_ns": after or None, "baseline_ns": before or None}
+        for caller, before, after in row.by_caller()[:_MAX_LEAVES]
+    ]
+    leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
+    leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
+    return {
+        **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
+        "text": row.shown.text,
+        **_times(row),
+        "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
+        "queries": row.now.part(CostKind.QUERIES),
+        "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
+        "callees": [_callee(leaf) for leaf in leaves[:_MAX_LEAVES]],
+        "callers": callers,
+        "upgrade": upgrade.title if upgrade else None,
+    }
+
+
+def _callee(leaf: LineRow) -> Document:
+    count = leaf.now.part(CostKind.OUTGOING_CALLS) or leaf.now.part(CostKind.QUERIES)
+    is_operation = leaf.shown.site.file in (DESTINATION_FILE, STATEMENT_FILE)
+    figures = {"count": count if is_operation else None, "failure_rate": leaf.now.failure_rate}
+    return {"name": leaf.shown.site.function, **_times(leaf), **figures}
+
+
+def _time_ns(costs: LineCosts) -> float:
+    return costs.part(CostKind.OUTGOING_TIME) if costs.site.file == DESTINATION_FILE else costs.total
+
+
+def _times(row: LineRow) -> Document:
+    now_ns, before_ns = (_time_ns(side) if side.costs else None for side in row)
+    return {"mean_ns": now_ns, "baseline_ns": before_ns}
+
+
+def _rejected(message: str) -> QueryRejectedError:
+    return QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))

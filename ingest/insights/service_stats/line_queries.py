@@ -1,0 +1,127 @@
+"""Reads the costs that the tables of lines show."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.service_stats.breakdown import extrapolated, sampled_sql, split_duration, with_compiled_queries
+from ingest.insights.service_stats.reader import PageReader
+from ingest.insights.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
+from ingest.insights.service_stats.wait_reasons import state_fractions, with_outgoing_waits, with_wait_reasons
+from ingest.profiles.call_types import (
+    CALL_DURATION,
+    CALLS,
+    CPU_TIME,
+    OUTGOING_CALLS,
+    OUTGOING_DURATION,
+    OUTGOING_ERRORS,
+    QUERIES,
+    QUERY_DURATION,
+    SAMPLED_CALLS,
+    SAMPLED_CPU,
+    SAMPLED_WALL,
+    THREAD_STATES,
+    WALL_TIME,
+)
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.observations import PROCESS_LABELS
+from ingest.querier.types import Selection
+
+_EXEMPLAR_STEPS: Final = 1000
+_OUTGOING_TYPES: Final = {
+    CostKind.OUTGOING_CALLS: OUTGOING_CALLS,
+    CostKind.OUTGOING_TIME: OUTGOING_DURATION,
+    CostKind.OUTGOING_ERRORS: OUTGOING_ERRORS,
+}
+
+
+class CallBreakdown(NamedTuple):
+    """The costs of the mean of some calls, in nanoseconds."""
+
+    calls: int
+    costs: list[StackCost]
+    driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
+
+
+def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_outgoing: bool = False) -> CallBreakdown:
+    """Split the mean duration of all selected calls, whose totals are ``stats``.
+
+    ``has_outgoing`` says that there may be outgoing calls although ``stats`` has none.
+    """
+    calls, duration_ns = round(stats.calls), stats.total(Measure.DURATION)
+    if reader.log.result(None).sources.resolution_ms:  # roll-ups have counted calls whose stacks are deleted
+        calls, duration_ns = (int(reader.stacks(sel, kind).node_self.sum()) for kind in (CALLS, CALL_DURATION))
+    if not calls:
+        return CallBreakdown(0, [])
+    wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
+    cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
+    sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
+    cpu = with_compiled_queries(cpu, sql, wall)
+    driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
+    costs = split_duration(duration_ns / calls, wall, cpu, sql)
+    if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):
+        costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), fractions)
+    if has_outgoing or stats.total(Measure.OUTGOING_CALLS):
+        outgoing = [
+            cost
+            for kind, profile_type in _OUTGOING_TYPES.items()
+            for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
+        ]
+        costs = [*with_outgoing_waits(costs, outgoing), *outgoing]
+    return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
+
+
+def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_calls: int | None) -> CallBreakdown:
+    """Split the mean duration of the selected exemplar calls, from the bucket of ``least_ns`` upwards.
+
+    If there are more than ``most_calls``, because many calls last about as long, only the longest count.
+    """
+
+    def read(kind: ProfileType) -> StackProfile:
+        profile = reader.stacks(sel, kind)
+        return replace(profile, node_self=np.where(bucket_bounds(profile.symbols) >= least_ns, profile.node_self, 0))
+
+    calls = int(read(SAMPLED_CALLS).node_self.sum())
+    if most_calls is not None and calls > most_calls and (spans := _longest_spans(reader, sel)[:most_calls]):
+        sel = replace(sel, choice=SampleFilter(spans=spans))
+        calls = int(read(SAMPLED_CALLS).node_self.sum())
+    if not calls:
+        return CallBreakdown(0, [])
+    wall = extrapolated(stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls), calls)
+    cpu = stack_costs(read(SAMPLED_CPU), CostKind.CPU, calls)
+    return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
+
+
+def _longest_spans(reader: PageReader, sel: Selection) -> tuple[int, ...]:
+    """Return the id of the longest exemplar call of each step and process, the longest first."""
+    step_ms = (sel.end_ms - sel.start_ms) // _EXEMPLAR_STEPS + 1
+    # A point covers the step that ends at it.
+    steps = replace(sel, profile_type=SAMPLED_WALL, start_ms=sel.end_ms - (_EXEMPLAR_STEPS - 1) * step_ms)
+    series = reader.querier.select_series(steps, step_ms, PROCESS_LABELS, None, False, ExemplarKind.SPAN)
+    exemplars = (exemplar for line in reader.log.value(series) for exemplar in line.exemplars or () if exemplar)
+    return tuple(exemplar.span for exemplar in sorted(exemplars, key=lambda exemplar: -exemplar.value) if exemplar.span)
+
+
+def read_queries(reader: PageReader, sel: Selection, calls: int = 1) -> tuple[list[StackCost], list[StackCost]]:
+    """Return the durations and the numbers of the SQL queries, divided by ``calls``."""
+    durations = stack_costs(reader.call_stacks(sel, QUERY_DURATION), CostKind.SQL, calls)
+    return durations, stack_costs(reader.call_stacks(sel, QUERIES), CostKind.QUERIES, calls)
+
+
+def read_shares(reader: PageReader, sel: Selection, kind: ProfileType) -> list[StackCost]:
+    """Return the costs of any profile type as fractions of its total."""
+    profile = reader.stacks(sel, kind)
+    return stack_costs(profile, CostKind.CPU if kind.is_cpu_time else CostKind.OTHER, float(profile.node_self.sum()))
+
+
+def read_heap(reader: PageReader, sel: Selection, kind: ProfileType, at_ms: int) -> list[StackCost]:
+    """Return the memory that was in use at one time."""
+    instant = replace(sel, start_ms=at_ms, end_ms=at_ms, over_duration=True)
+    return stack_costs(reader.stacks(instant, kind), CostKind.OTHER)

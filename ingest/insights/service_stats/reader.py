@@ -1,0 +1,67 @@
+"""Runs the queries of one page, and records the sources of their results."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.calls.summaries import CallGroup
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.querier.query_log import QueryLog
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
+
+#: With more services than this, selecting all is cheaper than listing them in a regular expression.
+_MAX_LISTED: Final = 20
+
+
+@dataclass(frozen=True, slots=True)
+class PageReader:
+    """A querier with a log of results. Every query may raise QueryRejectedError and UnavailableError."""
+
+    querier: Querier
+    calls: CallReader
+    release_label: str  #: empty if releases are switched off
+    log: QueryLog = field(default_factory=QueryLog)
+
+    @property
+    def by_release(self) -> tuple[str, ...]:
+        """The labels that identify a release of a service."""
+        return tuple(filter(None, (LABEL_SERVICE_NAME, self.release_label)))
+
+    def of_release(self, sel: Selection, release: str) -> Selection:
+        """Restrict a selection to a release, unless ``release`` is empty."""
+        return narrowed(sel, Matcher(self.release_label, "=", release)) if release else sel
+
+    def stacks(self, sel: Selection, kind: ProfileType) -> StackProfile:
+        """Return the merged stacks of one profile type, with files and lines."""
+        return self.log.value(self.querier.merge_by_location(replace(sel, profile_type=kind)))
+
+    def call_stacks(self, sel: Selection, kind: ProfileType) -> StackProfile:
+        """Like :meth:`stacks`, for finished calls only."""
+        return self.log.value(self.calls.stacks(replace(sel, profile_type=kind)))
+
+
+def release_of(group: CallGroup) -> str:
+    """Return the release of calls that are grouped by :attr:`PageReader.by_release`."""
+    return "".join(group.values[1:])
+
+
+def narrowed(sel: Selection, *matchers: Matcher) -> Selection:
+    """Add matchers to a selection."""
+    return replace(sel, matchers=tuple(dict.fromkeys((*sel.matchers, *matchers))))
+
+
+def including(sel: Selection, services: Collection[str]) -> Selection:
+    """Restrict a selection to some services where that makes a query cheaper. The result may include others."""
+    if len(services) > _MAX_LISTED:
+        return sel
+    if len(services) == 1:  # roll-ups have an index for this matcher
+        return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=", *services))
+    return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(services)))))

@@ -1,0 +1,211 @@
+"""Summarizes each service: its release, calls, CPU usage and current memory.
+
+The home page and the service page both call :func:`read_services`, so that they agree.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cache
+from typing import Final
+
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.insights.calls.summaries import CallGroup
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.releases.current import CurrentRelease
+from ingest.insights.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
+from ingest.insights.service_stats.current import read_current
+from ingest.insights.service_stats.memory import read_memory
+from ingest.insights.service_stats.reader import PageReader, release_of
+from ingest.profiles.call_types import CALLS, COUNT_NAMES
+from ingest.profiles.calls import Handler
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+
+_RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
+#: A service has stopped if it has sent no profile for this long, and for twice its usual interval.
+_STOPPED_MS: Final = 5 * MS_PER_MINUTE
+#: The length of a shorter period is too uncertain for a rate.
+_MIN_PERIOD_MS: Final = 20 * MS_PER_SECOND
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceTypes:
+    """The profile types of a service."""
+
+    every: frozenset[ProfileType]
+
+    @property
+    def main(self) -> list[ProfileType]:
+        """The types that show when the service ran: those of CPU time, or else the closest substitute."""
+        times = sorted(kind for kind in self.every if kind.is_cpu_time and kind.name not in COUNT_NAMES)
+        return times or [min(self.every, key=_substitute_order)]
+
+    def measured(self, measures: Iterable[Measure]) -> list[Measure]:
+        """Leave out the operations of which the service has none. It may use a library that is not counted."""
+        operations = measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
+        return [
+            measure
+            for measure in measures
+            if measure not in operations or MEASURE_TABLE[measure].profile_type in self.every
+        ]
+
+    @property
+    def heap(self) -> ProfileType | None:
+        """The type that has the stacks of the memory in use."""
+        gauges = (kind for kind in self.every if kind.is_gauge and kind.sample_unit == "bytes")
+        return min((kind for kind in gauges if kind.sample_type not in (_RESIDENT, _PEAK)), default=None)
+
+    @property
+    def memory(self) -> ProfileType | None:
+        """The type of the resident memory, or else of the heap."""
+        return min((kind for kind in self.every if kind.sample_type == _RESIDENT), default=self.heap)
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSummary:
+    """One service in a time range."""
+
+    name: str
+    types: ServiceTypes
+    main_type: ProfileType
+    activity: ServiceActivity  #: of the main type
+    current: CurrentRelease
+    start_ms: int  #: the part of the range in which the service ran; the end is exclusive
+    end_ms: int
+    run_ms: int  #: the time that the totals cover, by which rates are divided
+    has_stopped: bool
+    memory: float | None  #: bytes at the end of the range, summed over the processes
+    calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
+
+    def summary(self, release: str) -> CallSummary:
+        """Return the calls of a release, or of all if it is empty. Streams and health checks have no durations here."""
+        parts = (
+            summary if group.kind.has_latency else summary.without_latency()
+            for group, summary in self.calls.items()
+            if release in ("", release_of(group))
+        )
+        return sum(parts, CallSummary())
+
+    def handlers(self, release: str) -> dict[Handler, CallSummary]:
+        """Return the calls of each route and task in a release, or in all if it is empty."""
+        handlers: dict[Handler, CallSummary] = {}
+        for group, summary in self.calls.items():
+            if group.handler is not None and release in ("", release_of(group)):
+                handlers[group.handler] = handlers.get(group.handler, CallSummary()) + summary
+        return handlers
+
+    def kinds(self) -> dict[Handler | None, CallKind]:
+        """Return the routes and tasks that have calls of a special kind."""
+        return {group.handler: group.kind for group in self.calls if group.kind is not CallKind.ORDINARY}
+
+    @property
+    def deployments(self) -> list[tuple[int, str]]:
+        """The time and name of each release that began or was rolled back to in the range, newest first."""
+        first_ms = self.start_ms + self.activity.interval_ms
+        deployments = [
+            (release.start_ms, release.name) for release in self.activity.releases if release.start_ms > first_ms
+        ]
+        if (rollback := self.current.rollback) is not None:
+            deployments = [
+                deployment
+                for deployment in deployments
+                if deployment[1] != self.current.value or deployment[0] < rollback.at_ms
+            ]
+            deployments.append((rollback.at_ms, self.current.value))
+        return sorted(deployments, reverse=True)
+
+    @property
+    def calls_per_second(self) -> float | None:
+        """The rate of all releases together. None without call counts, or if the service ran only briefly."""
+        return self._per_ms(self.summary("").calls * MS_PER_SECOND) or None
+
+    @property
+    def cores(self) -> float | None:
+        """The CPU usage of all releases together. None without CPU time, or if the service ran only briefly."""
+        return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
+
+    def _per_ms(self, total: float) -> float | None:
+        return total / self.run_ms if self.run_ms >= _MIN_PERIOD_MS else None
+
+
+def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
+    """Return the services that have profiles in a selection, sorted by name, without their calls."""
+    types = read_types(reader, sel)
+    memory = cache(lambda: dict(_read_memory(reader, sel, types)))
+    services: dict[str, ServiceSummary] = {}
+    for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
+        typed = replace(sel, profile_type=kind)
+        activities = read_activity(reader, typed, names)
+        seen = {name: activity.seen() for name, activity in activities.items()}
+        current = read_current(reader.querier, typed, reader.release_label, seen, step_of(sel), reader.log.value)
+        exact = read_short_periods(reader, typed, activities)
+        for name, activity in activities.items():
+            if name in services and services[name].activity.total >= activity.total:
+                continue  # two profilers cover the service
+            start_ms, end_ms = activity.period
+            is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
+            is_idle = is_quiet and name in memory()
+            end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
+            first_ms, last_ms = exact.get(name, (start_ms, end_ms))
+            services[name] = ServiceSummary(
+                name,
+                types[name],
+                kind,
+                activity,
+                current[name],
+                start_ms,
+                end_ms,
+                run_ms=(end_ms if is_idle else last_ms) - first_ms,
+                has_stopped=is_quiet and not is_idle,
+                memory=memory().get(name) if with_memory else None,
+            )
+    return [services[name] for name in sorted(services)]
+
+
+def with_calls(
+    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
+) -> list[ServiceSummary]:
+    """Add their calls to services. Measures other than failures are read only ``by_handler``."""
+    measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
+    measures = list({measure: None for service in services for measure in service.types.measured(measures)})
+    calls: dict[str, dict[CallGroup, CallSummary]] = defaultdict(dict)
+    if any(CALLS in service.types.every for service in services):
+        read = reader.calls.summaries(
+            sel, measures, by=reader.by_release, by_handler=by_handler, only_latency=not by_handler
+        )
+        for (group, _), summary in reader.log.value(read).items():
+            calls[group.values[0]][group] = summary
+    return [replace(service, calls=calls[service.name]) for service in services]
+
+
+def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, ProfileType]:
+    is_time = kind.name in ("process_cpu", "wall")
+    return not is_time, not kind.is_gauge, kind != CALLS, kind.sample_unit == "count", kind
+
+
+def _by_type(types: Mapping[str, Collection[ProfileType]]) -> dict[ProfileType, set[str]]:
+    names: dict[ProfileType, set[str]] = defaultdict(set)
+    for name, kinds in types.items():
+        for kind in kinds:
+            names[kind].add(name)
+    return names
+
+
+def read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
+    """Return the profile types of each service that has profiles in a selection."""
+    types: dict[str, set[ProfileType]] = defaultdict(set)
+    for labels in reader.log.value(reader.querier.series(sel, (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE))):
+        if isinstance(kind := parse_profile_type(label_value(labels, LABEL_PROFILE_TYPE)), ProfileType):
+            types[label_value(labels, LABEL_SERVICE_NAME)].add(kind)
+    return {name: ServiceTypes(frozenset(kinds)) for name, kinds in types.items()}
+
+
+def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:
+    for kind, names in _by_type({name: [own.memory] for name, own in types.items() if own.memory}).items():
+        yield from read_memory(reader, replace(sel, profile_type=kind), names).items()

@@ -1,0 +1,109 @@
+"""Reads the time series of a service's or an endpoint's charts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.service_stats.activity import HOURLY_MS
+from ingest.insights.service_stats.reader import PageReader, release_of
+from ingest.insights.service_stats.services import ServiceSummary
+from ingest.profiles.call_types import CALLS
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+
+_MAX_STEPS: Final = 64
+#: The steps below a minute. A step spans at least two upload intervals, so that a late upload leaves no gap.
+_SHORT_STEPS_MS: Final = (20 * MS_PER_SECOND, 30 * MS_PER_SECOND)
+#: The upload interval that is assumed where many processes hide it.
+_USUAL_INTERVAL_MS: Final = 10 * MS_PER_SECOND
+
+
+@dataclass(frozen=True, slots=True)
+class TimeGrid:
+    """Equal steps within the period in which a service ran. A partial step would look like a drop, so there is none."""
+
+    start_ms: int
+    step_ms: int
+    steps: int
+
+    @classmethod
+    def of(cls, service: ServiceSummary) -> TimeGrid:
+        """Return the grid of a service's charts."""
+        start_ms, end_ms, interval_ms = service.start_ms, service.end_ms, service.activity.interval_ms
+        unit_ms = MS_PER_MINUTE
+        if end_ms - start_ms > HOURLY_MS + 1:
+            start_ms, unit_ms = start_ms // MS_PER_HOUR * MS_PER_HOUR, MS_PER_HOUR
+        elif not interval_ms and end_ms <= service.activity.period[1]:
+            # The last step of the activity is partial, and some uploads may be outstanding.
+            end_ms = service.activity.totals[-1][0][0] - _USUAL_INTERVAL_MS // 2
+        length_ms = max(1, end_ms - start_ms)
+        least_ms = max(2 * (interval_ms or _USUAL_INTERVAL_MS), length_ms / _MAX_STEPS)
+        longer_ms = unit_ms * -(-length_ms // (_MAX_STEPS * unit_ms))
+        step_ms = next((short_ms for short_ms in _SHORT_STEPS_MS if short_ms >= least_ms), longer_ms)
+        return cls(start_ms, step_ms, length_ms // step_ms)
+
+    @property
+    def end_ms(self) -> int:
+        """The exclusive end of the last step."""
+        return self.start_ms + self.steps * self.step_ms
+
+
+class CallTimeline:
+    """The calls of a selection by release and step. One read serves both the figures and the charts of a page."""
+
+    def __init__(
+        self,
+        reader: PageReader,
+        sel: Selection,
+        grid: TimeGrid,
+        measures: Collection[Measure],
+        only_latency: bool = False,
+    ) -> None:
+        """See :meth:`CallReader.summaries`."""
+        self._reader, self._sel, self._grid = reader, replace(sel, start_ms=grid.start_ms), grid
+        read = reader.calls.summaries(
+            self._sel, measures, by=reader.by_release, step_ms=grid.step_ms, only_latency=only_latency
+        )
+        self._summaries = reader.log.value(read)
+        #: The calls of all releases in each step of the grid.
+        self.steps = [CallSummary()] * grid.steps
+        for (_, step), summary in self._summaries.items():
+            if step < grid.steps:
+                self.steps[step] += summary
+
+    def summary(self, release: str) -> CallSummary:
+        """Return the calls of a release, including those after the last whole step."""
+        parts = (summary for (group, _), summary in self._summaries.items() if release_of(group) == release)
+        return sum(parts, CallSummary())
+
+    def per_ms(self, kind: ProfileType) -> list[float]:
+        """Return the rate of a profile type in each step.
+
+        In short steps, one upload more or less would look like a spike, so uploads are spread over their durations.
+        """
+        reader, grid = self._reader, self._grid
+        totals: Sequence[float | None]
+        if grid.step_ms in _SHORT_STEPS_MS:
+            totals = read_points(reader, replace(self._sel, over_duration=True), kind, grid)
+        elif kind == CALLS:
+            totals = [summary.calls for summary in self.steps]
+        else:
+            cells = reader.log.value(reader.querier.totals(replace(self._sel, profile_type=kind), grid.step_ms, ()))
+            totals = np.bincount(cells.step, cells.total, grid.steps)[: grid.steps].tolist()
+        return [(total or 0) / grid.step_ms for total in totals]
+
+
+def read_points(reader: PageReader, sel: Selection, kind: ProfileType, grid: TimeGrid) -> list[float | None]:
+    """Return the sum of each step, or the average for a gauge. A step without profiles is None."""
+    ends = range(grid.start_ms + grid.step_ms - 1, grid.end_ms, grid.step_ms)
+    points = replace(sel, profile_type=kind, start_ms=ends[0], end_ms=ends[-1])
+    lines = reader.log.value(reader.querier.select_series(points, grid.step_ms, (), None, False))
+    values = {at: value for line in lines for at, value in zip(line.timestamps_ms, line.values, strict=True)}
+    return [values.get(at) for at in ends]

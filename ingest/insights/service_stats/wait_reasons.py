@@ -1,0 +1,85 @@
+"""Divides the waiting time of each line by what it waited for.
+
+With each wall sample of a call, the profiler asks the kernel for the thread's state. A thread is *runnable* while it
+runs, is queued for a core, or is throttled by its cgroup. Runnable time that is not CPU time was spent without a core.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.insights.service_stats.stack_costs import CostKind, StackCost, WaitReason
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.thread_states import GIL, LOCK, RUNNABLE, SLEEP, state_times
+
+_REASONS: Final = {RUNNABLE: WaitReason.CORE, GIL: WaitReason.GIL, LOCK: WaitReason.LOCK, SLEEP: WaitReason.SLEEP}
+
+#: For each innermost frame of the wall samples, the fraction of its time in each state.
+StateFractions = Mapping[CallSite, Mapping[WaitReason, float]]
+
+
+def state_fractions(states: StackProfile) -> StateFractions:
+    """Read a profile of the type ``THREAD_STATES``."""
+    fractions: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
+    for frame, times in state_times(states).items():
+        for state, time_ns in times.items():
+            fractions[frame][_REASONS.get(state, WaitReason.UNKNOWN)] += time_ns / sum(times.values())
+    return dict(fractions)
+
+
+def with_wait_reasons(
+    costs: Sequence[StackCost], wall: Iterable[StackCost], fractions: StateFractions
+) -> list[StackCost]:
+    """Split the waiting in a result of ``split_duration``. The sums by line, leaf and kind do not change.
+
+    ``wall`` has the wall samples that the waiting was derived from, without those of measured queries.
+    """
+    sampled: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
+    for cost in wall:
+        for reason, fraction in fractions.get(cost.leaf, {}).items():
+            sampled[cost.line][reason] += fraction * cost.value
+    waiting: dict[CallSite, float] = defaultdict(float)
+    for cost in costs:
+        if cost.kind is CostKind.WAIT:
+            waiting[cost.line] += cost.value
+        elif cost.kind is CostKind.CPU:
+            sampled[cost.line][WaitReason.CORE] -= cost.value
+    shares = {line: _shares(sampled[line], total) for line, total in waiting.items() if total > 0}
+    split = []
+    for cost in costs:
+        if cost.kind is CostKind.WAIT and cost.line in shares:
+            split += [replace(cost, value=cost.value * share, reason=reason) for reason, share in shares[cost.line]]
+        else:
+            split.append(cost)
+    return split
+
+
+def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost]) -> list[StackCost]:
+    """Attribute each line's waiting to its outgoing calls, up to their measured time.
+
+    Only waiting for a core or the GIL keeps its reason. A client may wait on a lock, or sleep before it retries.
+    """
+    measured: dict[CallSite, float] = defaultdict(float)
+    for cost in outgoing:
+        measured[cost.line] += cost.value * (cost.kind is CostKind.OUTGOING_TIME)
+    split = []
+    for cost in sorted(costs, key=lambda cost: cost.reason is not WaitReason.UNKNOWN):
+        is_eligible = cost.kind is CostKind.WAIT and cost.reason not in (WaitReason.CORE, WaitReason.GIL)
+        if is_eligible and (taken := min(cost.value, measured[cost.line])) > 0:
+            measured[cost.line] -= taken
+            split.append(replace(cost, value=taken, reason=WaitReason.OUTGOING))
+            cost = replace(cost, value=cost.value - taken)
+        split.append(cost)
+    return split
+
+
+def _shares(sampled: Mapping[WaitReason, float], waiting: float) -> list[tuple[WaitReason, float]]:
+    """Return the fractions of a line's waiting. The samples may explain less than all of it, or by chance more."""
+    known = {reason: max(value, 0.0) for reason, value in sampled.items()} | {WaitReason.UNKNOWN: 0.0}
+    whole = max(waiting, sum(known.values()))
+    known[WaitReason.UNKNOWN] = whole - sum(known.values())
+    return [(reason, value / whole) for reason, value in known.items() if value > 0]

@@ -1,0 +1,86 @@
+"""Plans the jobs that rebuild stale gauge roll-ups from their blocks.
+
+A roll-up weights gauge profiles using only the timestamps in its own block. The weights are wrong if another block,
+such as an out-of-order block, has profiles between those timestamps. Such overlapping blocks are therefore compacted
+into one block. A block is also rewritten if an earlier version computed its roll-up's weights. A roll-up is left
+unchanged if retention has already deleted its block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from ingest.maintenance.compaction.plan import (
+    LARGE_BYTES,
+    MAX_SOURCES,
+    WINDOW_NS,
+    CompactionCandidate,
+    PlanLimits,
+    PlannedJob,
+)
+
+#: Maximum rebuilds planned at a time per tenant, so that an upgrade does not delay the compaction of new blocks.
+MAX_REBUILDS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class RolledUpBlock:
+    """A compacted block whose roll-up has gauges."""
+
+    block: CompactionCandidate
+    is_outdated: bool  #: an earlier version wrote the roll-up
+    committed_ms: int  #: the same for all outputs of one job
+
+
+def plan_rebuilds(
+    stale: Iterable[RolledUpBlock], busy: Collection[str], now_ns: int, bounds: PlanLimits
+) -> list[PlannedJob]:
+    """Return rebuild jobs, starting with the oldest blocks because retention will delete them first.
+
+    ``busy`` holds the blocks that are already in a job.
+    """
+    due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
+    due = [sources for sources in due if not _is_growing(sources, now_ns - bounds.settle_ns)]
+    planned = []
+    for sources in due[: min(MAX_REBUILDS, bounds.jobs)]:
+        ulids = tuple(sorted(block.ulid for block in sources))
+        if not any(ulid in busy for ulid in ulids):
+            level = max(block.level for block in sources)
+            start_ns = sources[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
+            planned.append(PlannedJob(level, start_ns, ulids, sum(block.size_bytes for block in sources)))
+    return planned
+
+
+def _is_growing(blocks: list[CompactionCandidate], settled_ns: int) -> bool:
+    """Return whether these are large blocks of an hour that still gets more, each of which would repeat the rebuild."""
+    is_open = max(block.max_time_ns for block in blocks) // WINDOW_NS[2] >= settled_ns // WINDOW_NS[2]
+    return is_open and sum(block.size_bytes for block in blocks) >= LARGE_BYTES
+
+
+def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock]]:
+    """Yield the groups of blocks that overlap in time, oldest first."""
+    group: list[RolledUpBlock] = []
+    last_ns = 0
+    for one in sorted(blocks, key=lambda one: (one.block.min_time_ns, one.block.ulid)):
+        if group and one.block.min_time_ns > last_ns:
+            yield group
+            group = []
+        last_ns = max(last_ns, one.block.max_time_ns) if group else one.block.max_time_ns
+        group.append(one)
+    if group:
+        yield group
+
+
+def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
+    """Split a group of overlapping blocks into jobs, and return the source blocks of each job.
+
+    The whole group becomes one job if it fits within the job size limit and its blocks were not all committed together.
+    In all other cases, each block with an outdated roll-up gets its own job.
+    """
+    blocks = [one.block for one in group]
+    fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes
+    if fits and len({one.committed_ms for one in group}) > 1:
+        return [blocks]
+    return [[one.block] for one in group if one.is_outdated]

@@ -1,0 +1,98 @@
+"""Admin pages to list and create profile deletions."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django import forms
+from django.core.exceptions import ValidationError
+from django.http import HttpRequest
+from unfold.decorators import display
+from unfold.widgets import UnfoldAdminTextInputWidget
+
+from ingest.models import ProfileDeletion
+from ingest.profiles.labels.selector import parse_selector
+from ingest.profiles.reasons import Rejection
+from ingest.time_units import NS_PER_MS
+from ingest.ui.admin.base import EditableAdmin, actor_of
+from ingest.ui.admin.filters import TenantNameFilter
+from ingest.ui.admin.time_fields import TimestampField, local_time_ns
+from ingest.wiring.deletions import new_deletion, save_deletion
+
+
+class DeletionForm(forms.ModelForm):
+    """Selects the profiles to delete."""
+
+    start = TimestampField(
+        label="From",
+        help_text="Start of the range to delete, such as 2026-12-19 08:00 (in this page's time zone) or now-1d.",
+    )
+    end = TimestampField(label="Until", help_text="End of the range to delete. It must not be in the future.")
+
+    class Meta:
+        model = ProfileDeletion
+        fields = ("tenant", "selector")
+        widgets = {"selector": UnfoldAdminTextInputWidget}
+
+    def clean(self) -> dict[str, Any]:
+        """Validate the selector and time range, and build the deletion."""
+        found: dict[str, Any] = super().clean() or {}
+        if self.errors:
+            return found
+        matchers = parse_selector(found["selector"])
+        if isinstance(matchers, Rejection):
+            raise ValidationError({"selector": matchers.message})
+        end_ns = (found["end"] // NS_PER_MS + 1) * NS_PER_MS
+        found["deletion"] = new_deletion(found["tenant"], matchers, found["start"], end_ns)
+        return found
+
+
+class ProfileDeletionAdmin(EditableAdmin):
+    """The admin for deletions, which cannot be changed or undone."""
+
+    effect_note = (
+        "Queries ignore deleted profiles at once, including replicas that arrive later. Workers remove the "
+        "profiles from the bucket within hours. This cannot be undone. To count the profiles first, run "
+        "phlareweb deletions create --dry-run."
+    )
+    form = DeletionForm
+    list_display = ("tenant", "selector", "first", "last", "created_by", "removed")
+    list_filter = (TenantNameFilter,)
+    list_filter_submit = True
+    list_per_page = 50
+    search_fields = ("tenant", "selector", "created_by")
+    readonly_fields = ("first", "last", "created_by", "removed")
+
+    @display(description="from", ordering="start_ns")
+    def first(self, row: ProfileDeletion) -> str:
+        """Return the start of the range."""
+        return local_time_ns(row.start_ns)
+
+    @display(description="until", ordering="end_ns")
+    def last(self, row: ProfileDeletion) -> str:
+        """Return the end of the range."""
+        return local_time_ns(row.end_ns)
+
+    @display(description="removed from the bucket", ordering="removed_ms")
+    def removed(self, row: ProfileDeletion) -> str:
+        """Return the time at which the deletion finished, meaning that no block contained the profiles any more."""
+        return local_time_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
+
+    def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:
+        """Show input fields for a new deletion, and read-only fields for an existing deletion."""
+        if obj is None:
+            return ("tenant", "selector", "start", "end")
+        return ("tenant", "selector", *self.readonly_fields)
+
+    def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        """A deletion cannot be changed."""
+        return False
+
+    def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        """A deletion cannot be undone."""
+        return False
+
+    def save_model(self, request: HttpRequest, obj: ProfileDeletion, form: Any, change: bool) -> None:
+        """Delete the profiles."""
+        saved = save_deletion(form.cleaned_data["deletion"], actor_of(request))
+        obj.pk, obj.selector = saved.pk, saved.selector

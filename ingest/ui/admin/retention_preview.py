@@ -1,0 +1,75 @@
+"""Preview of a retention period: which blocks of a tenant it would delete, and when."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+from django import forms
+from django.conf import settings
+from django.utils.timezone import get_current_timezone
+
+from ingest.adapters.catalogue.retention_preview import limits_in_force, previews
+from ingest.maintenance.retention.preview import PERIOD, RULES, sentences
+from ingest.models import limit_value
+from ingest.profiles.limits import Limits
+from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
+from ingest.profiles.tenant_limits.limit_table import format_limit
+from ingest.ui.admin.limit_fields import LimitField
+
+
+@dataclass(frozen=True, slots=True)
+class FormattedPreview:
+    """The effect of a retention period, formatted for display."""
+
+    period: str
+    title: str
+    sentences: tuple[str, ...]
+    deletes_something: bool
+
+
+class RetentionPreviewForm(forms.Form):
+    """The retention period and rules to preview. Empty fields mean the defaults."""
+
+    def __init__(self, *args: object, tenant: str, **kwargs: object) -> None:
+        super().__init__(*args, **kwargs)
+        self._tenant = tenant
+        self.fields["period"] = LimitField(PERIOD, PERIOD.value_in(settings.LIMITS))
+        self.fields["rules"] = LimitField(RULES, RULES.value_in(settings.LIMITS))
+
+    def clean(self) -> dict[str, Any]:
+        """Validate the values as the tenant form does, and add the resulting limits to the cleaned data."""
+        found: dict[str, Any] = super().clean() or {}
+        if not self.errors:
+            own = {info.name: limit_value(found[name]) for name, info in (("period", PERIOD), ("rules", RULES))}
+            tried: dict[str, Any] = {name: value for name, value in own.items() if value is not None}
+            defaults = {info.name: info.value_in(settings.LIMITS) for info in (PERIOD, RULES)}
+            found["limits"] = replace(limits_in_force(self._tenant), **{**defaults, **tried})
+            wrong = retention_contradiction(found["limits"], round(settings.INGEST.held_seconds * 1e9))
+            if wrong is not None:
+                self.add_error("period", wrong)
+        return found
+
+
+def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
+    """Return the effect of the retention settings on a tenant's blocks. Raises ``django.db.DatabaseError``."""
+    found = previews(tenant, limits)
+    period_ns = limits.compactor_blocks_retention_period_ns
+    period = format_limit(PERIOD, period_ns) if period_ns else "0 (keep indefinitely)"
+    if limits.compactor_retention_rules:
+        period += " and these rules"
+    deletes = any(one.deletes_something for one in found)
+    return FormattedPreview(
+        period=period,
+        title="Blocks will be deleted" if deletes else "No blocks will be deleted",
+        sentences=tuple(sentences(found, get_current_timezone())),
+        deletes_something=deletes,
+    )
+
+
+def default_retention_note() -> str:
+    """Return a note on the default retention period, or an empty string if retention is unlimited."""
+    period_ns = int(PERIOD.value_in(settings.LIMITS))
+    if not period_ns:
+        return ""
+    return f"The default retention period is {format_limit(PERIOD, period_ns)}: older blocks will be deleted."

@@ -1,0 +1,252 @@
+"""A worker evaluates due groups, and sends notifications only for groups that it still owns."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+import pytest
+
+from ingest.alerting.rules.alerts import Alert
+from ingest.alerting.rules.evaluation import RetryLaterError
+from ingest.alerting.rules.groups import parse_group
+from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications, Receiver
+from ingest.alerting.rules.worker import Claims, RuleWorker, StoredRuleGroup
+from ingest.promql.evaluate import Range, Value
+
+NOW_MS = 1_800_000_000_000
+MINUTE_MS = 60_000
+
+
+def group(name: str, expr: str = "vector(1)", tenant: str = "shop", offset: str = "0s") -> StoredRuleGroup:
+    text = f"{{name: {name}, query_offset: {offset}, rules: [{{alert: Busy, expr: {expr}}}]}}"
+    return StoredRuleGroup(1, 1, tenant, "x", parse_group(text), False, b"", NOW_MS)
+
+
+@dataclass
+class Records:
+    """Groups in memory. ``lost`` ones are taken by another worker meanwhile."""
+
+    due: list[StoredRuleGroup]
+    lost: str = ""
+    stored: dict[str, StoredRuleGroup] = field(default_factory=dict)
+    due_ms: dict[str, int] = field(default_factory=dict)
+    forgotten: list[str] = field(default_factory=list)
+
+    def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
+        turns = sorted(self.due, key=lambda one: one.tenant in busy)
+        if turns:
+            self.due.remove(turns[0])
+        return turns[0] if turns else None
+
+    def until_due_ms(self) -> int | None:
+        return min((one - NOW_MS for one in self.due_ms.values()), default=None)
+
+    def hold(self, group: StoredRuleGroup, after_ms: int) -> bool:
+        return self.is_latest(group)
+
+    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+        if self.is_latest(group):
+            self.save_notifications(group, state)
+            self.due_ms[group.group.name] = due_ms
+        return self.is_latest(group)
+
+    def is_latest(self, group: StoredRuleGroup) -> bool:
+        return group.group.name != self.lost
+
+    def save_notifications(self, group: StoredRuleGroup, state: bytes) -> None:
+        self.stored[group.group.name] = replace(group, state=state)
+
+    def reschedule(self, group: StoredRuleGroup, due_ms: int) -> None:
+        self.due_ms[group.group.name] = due_ms
+
+    def forget(self, group: StoredRuleGroup) -> None:
+        self.forgotten.append(group.group.name)
+
+
+class Unavailable(Records):
+    """A database that becomes unavailable after a group is claimed."""
+
+    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+        raise RetryLaterError("The database is unavailable.")
+
+
+@dataclass
+class Scene:
+    """A worker with a fixed evaluation time per expression, and a receiver that accepts at once."""
+
+    records: Records
+    takes_seconds: float = 0.0
+    seconds: float = 0.0
+    queries: list[str] = field(default_factory=list)
+    received: list[str] = field(default_factory=list)
+    delays: list[float] = field(default_factory=list)
+    claims: Claims = field(default_factory=Claims)
+
+    def __post_init__(self) -> None:
+        self.receiver = Receiver("chat", None, self.send)
+
+    def take(self, _group: int, news: PendingNotifications) -> None:
+        news.tell(self.receiver)
+
+    def send(self, about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
+        self.received += [f"{about.tenant}: {alert.state}" for alert in alerts]
+        return True
+
+    def ask(self, _tenant: str, expr: str, when: Range) -> Value:
+        self.queries.append(expr)
+        self.seconds += self.takes_seconds
+        if expr == "vector(0)":
+            raise ZeroDivisionError
+        return np.ones(len(when.steps))
+
+    def run(self, started_seconds: float = -math.inf) -> float | None:
+        def about(tenant: str, every_ms: int) -> AlertOrigin:
+            return AlertOrigin("", tenant, every_ms)
+
+        with ThreadPoolExecutor(3) as lanes:
+            return RuleWorker(
+                self.records,
+                self.ask,
+                lambda *_: None,
+                [self],
+                about,
+                lanes,
+                self.delays.append,
+                lambda: self.seconds,
+                started_seconds,
+                self.claims,
+            ).evaluate_due()
+
+
+def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
+    records = Records([group("a"), group("b", "vector(0)"), group("c")])
+    Scene(records).run()
+    assert records.due_ms == {"a": NOW_MS + MINUTE_MS, "c": NOW_MS + MINUTE_MS}
+
+
+def test_receiver_is_notified_and_the_delivery_is_stored() -> None:
+    scene = Scene(Records([group("a")]))
+    scene.run()
+    assert scene.received == ["shop: firing"]
+    (state,) = scene.records.stored["a"].states().values()
+    assert [set(alert.told) for alert in state.alerts] == [{"chat"}]
+
+
+def test_worker_that_lost_a_group_sends_no_notification() -> None:
+    scene = Scene(Records([group("a")], lost="a"))
+    scene.run()
+    assert (scene.queries, scene.received, scene.records.stored) == (["vector(1)"], [], {})
+
+
+def test_group_lost_during_a_long_evaluation_runs_no_more_queries() -> None:
+    rules = ", ".join(f"{{record: 'x{n}', expr: vector(1)}}" for n in range(5))
+    long = replace(group("a"), group=parse_group(f"{{name: a, rules: [{rules}]}}"))
+    scene = Scene(Records([long], lost="a"), takes_seconds=40)
+    scene.run()
+    assert len(scene.queries) == 2
+
+
+def test_run_ends_when_the_database_is_unavailable() -> None:
+    scene = Scene(Unavailable([group(f"g{number}") for number in range(9)]))
+    assert scene.run() is None
+    assert (len(scene.queries), scene.received) == (4, [])
+    assert len(scene.records.due) == 5
+
+
+def test_groups_are_evaluated_concurrently_and_fairly_across_tenants() -> None:
+    class Meeting(Scene):
+        """Expressions that wait until four groups are being evaluated."""
+
+        all_here = threading.Barrier(4)
+        tenants: list[str] = []
+
+        def ask(self, tenant: str, expr: str, when: Range) -> Value:
+            self.tenants.append(tenant)
+            self.all_here.wait(10)
+            return super().ask(tenant, expr, when)
+
+    many = [group(f"a{number}", tenant="large") for number in range(5)]
+    scene = Meeting(Records([*many, *(group(name, tenant=name) for name in ("b", "c", "d"))]))
+    scene.run()
+    assert {*scene.tenants[:4]} == {"large", "b", "c", "d"}
+    assert len(scene.records.stored) == 8
+
+
+def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
+    scene = Scene(Records([group("done")]))
+    scene.run()
+    scene.records.due = [group("begun"), group("waiting")]
+    assert scene.claims.take(scene.records) == group("begun")
+
+    scene.claims.give_up(scene.records)
+    scene.run()
+
+    assert scene.records.due_ms == {"done": NOW_MS + MINUTE_MS, "begun": NOW_MS}
+    assert scene.records.due == [group("waiting")]
+
+
+def test_evaluation_lag_of_a_group_is_reported() -> None:
+    scene = Scene(Records([replace(group("a"), now_ms=NOW_MS + 7_000)]), takes_seconds=5)
+    scene.run()
+    assert scene.delays == [12]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_deleted_group_resolves_its_alerts_and_is_removed(is_deleted: bool) -> None:
+    scene = Scene(Records([group("a")]))
+    scene.run()
+    after = replace(scene.records.stored["a"], is_deleted=is_deleted, now_ms=NOW_MS + MINUTE_MS)
+    scene.records.due = [replace(after, group=parse_group("{name: a}")) if is_deleted else after]
+    scene.run()
+    assert scene.received == ["shop: firing", *["shop: resolved"] * is_deleted]
+    assert not scene.records.forgotten, "ALERTS ends at the next evaluation time, which has the default offset"
+    scene.records.due = [replace(scene.records.stored["a"], now_ms=NOW_MS + 2 * MINUTE_MS)]
+    scene.run()
+    assert scene.records.forgotten == ["a"] * is_deleted
+
+
+@pytest.mark.parametrize(
+    ("expr", "offset", "seconds"),
+    [
+        ("up", "null", 10),
+        ("up * profile_value", "null", 60),
+        ("'{__name__=~\"profile_.+\"}'", "null", 60),
+        ("profile_value", "25s", 25),
+    ],
+)
+def test_next_run_starts_as_soon_as_a_groups_input_has_arrived(expr: str, offset: str, seconds: int) -> None:
+    assert Scene(Records([group("a", expr, offset=offset), group("later", offset="60s")])).run() == seconds
+
+
+def test_without_groups_there_is_no_next_round() -> None:
+    assert Scene(Records([])).run() is None
+
+
+@pytest.mark.parametrize(
+    ("expr", "offset", "down_minutes", "up_seconds", "waits_ms"),
+    [
+        ("profile_value", "null", 3, 10, 20_000),
+        ("profile_value", "null", 3, 31, 0),
+        ("profile_value", "null", 1, 10, 0),
+        ("up", "null", 1, 10, 20_000),
+        ("up", "null", 1, 31, 0),
+        ("up", "0s", 3, 10, 0),
+    ],
+)
+def test_after_startup_rules_wait_for_senders_to_flush_their_backlog(
+    expr: str, offset: str, down_minutes: int, up_seconds: int, waits_ms: int
+) -> None:
+    first = Scene(Records([group("a", expr, offset=offset)]))
+    first.run(started_seconds=0)
+    now_ms = NOW_MS + down_minutes * MINUTE_MS
+    later = Scene(Records([replace(first.records.stored["a"], now_ms=now_ms)]))
+
+    later.run(started_seconds=-up_seconds)
+
+    assert first.queries, "a new group has nothing to lose"
+    assert (0 if later.queries else later.records.due_ms["a"] - now_ms) == waits_ms

@@ -1,0 +1,209 @@
+"""A lasting rise without a deploy is a finding with its start and cause, and no release is blamed for it."""
+
+import re
+from dataclasses import replace
+from urllib.parse import parse_qsl, urlsplit
+
+import msgspec
+import numpy as np
+import pytest
+
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.change_points import duration_rise
+from ingest.insights.findings.findings import FindingKind
+from ingest.insights.findings.schedule import CheckRecord
+from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.releases.comparer import PerCallComparer
+from ingest.insights.releases.detection import Releases
+from ingest.profiles.limits import DEFAULT_LIMITS
+from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.traffic import Traffic
+from tests.support.findings.call_minutes import quiet_route
+from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
+from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.unit.insights.releases.test_verdicts import FAILING, plus
+
+PAY = Work("pay", 20, 1, 60, library="recv")
+ORDER, REFUND = (
+    View(f"POST /{name}", rate, (Work(name, 10, 5, 20), PAY)) for name, rate in (("order", 0.4), ("refund", 0.2))
+)
+HEALTH = View("GET /healthz", 0.2, (PAY,))
+USUAL = [ORDER, REFUND, HEALTH]
+SLOW = [replace(view, work=(*view.work[:-1], replace(PAY, wait_ms=400))) for view in USUAL]
+
+
+def run(traffic, first_minute, end_minute, views, **labels):
+    serve(traffic, (60 * first_minute, 60 * end_minute), views, **{"version": "2", "host": "a", **labels})
+
+
+def states(traffic, *minutes):
+    """Yield the state after a check at each of the minutes. It is stored and loaded in between."""
+    (querier, calls), state = traffic.stored(), AttentionState()
+    kinds, releases = CallKinds(DEFAULT_LIMITS.health_check_routes), Releases(querier, None)
+    watch = AttentionWatch(
+        querier, PerCallComparer(querier, calls), None, releases, lambda *_: None, lambda: 0, 0, kinds
+    )
+    for minute in minutes:
+        now_ms = traffic.start_ms + minute * 60_000
+        # The check of hourly usage needs roll-ups, and is not due.
+        state = msgspec.structs.replace(state, checks={"usage": {"": CheckRecord(now_ms, 10**6)}})
+        state = watch.analyse(TENANT, "version", state, {}, now_ms)
+        state = msgspec.msgpack.decode(msgspec.msgpack.encode(state), type=AttentionState)
+        yield state
+
+
+def test_a_slow_downstream_service_is_one_finding_until_it_recovers_and_the_release_is_not_blamed():
+    traffic = Traffic()
+    run(traffic, 0, 10, USUAL, version="1")
+    run(traffic, 10, 22, USUAL)
+    run(traffic, 22, 50, SLOW)
+    run(traffic, 50, 60, USUAL)
+    early, detected, later, recovered = (state.findings for state in states(traffic, 25, 30, 50, 60))
+
+    assert early == recovered == []
+    for [finding] in (detected, later):
+        assert (finding.kind, finding.since_ms) == (FindingKind.RISE, traffic.start_ms + 22 * 60_000)
+        assert finding.text.startswith("shop got slower without a deploy: POST /order lasts 4")
+        assert (finding.title, finding.cause) == ("POST /order and 1 more", "pay (views.py:20): recv")
+        assert re.fullmatch(r"8\d(\.\d)? ms → 4\d\d ms", finding.change)
+        assert [link.text for link in finding.more] == ["All 2 routes and tasks that got worse then"]
+        query = dict(parse_qsl(urlsplit(finding.path).query))
+        assert (query["route"], query["baseline"], query["line"]) == ("/order", "@before", "/srv/views.py:20")
+
+
+def test_a_slower_release_is_no_rise():
+    traffic = Traffic()
+    run(traffic, 0, 15, USUAL, version="1")
+    run(traffic, 15, 27, SLOW)
+    [state] = states(traffic, 27)
+    assert {finding.kind for finding in state.findings} == {FindingKind.RELEASE}
+
+
+CHARGE = replace(PAY, destination="bank:443")
+
+
+def release_finding(after, on_host_b=None):
+    """Return the finding about a release on two hosts, whose route used to make one outgoing call."""
+    traffic = Traffic()
+    for host, work in (("a", after), ("b", on_host_b or after)):
+        run(traffic, 0, 12, [View("POST /order", 0.5, (Work("order", 10, 20), CHARGE))], version="1", host=host)
+        run(traffic, 12, 24, [View("POST /order", 0.5, work)], host=host)
+    [state] = states(traffic, 24)
+    [finding] = state.findings
+    assert finding.kind is FindingKind.RELEASE
+    return finding
+
+
+def test_a_destination_that_got_slower_only_coincides_with_the_release():
+    finding = release_finding((Work("order", 10, 20), replace(CHARGE, line=24, wait_ms=400)))
+    assert finding.title == "POST /order"
+    assert finding.cause == "bank:443 got slower; coincides with 2, which may not be the cause"
+    assert "since 2" not in finding.text
+    assert finding.text.endswith("This coincides with release 2, which may not be its cause.")
+    assert dict(parse_qsl(urlsplit(finding.path).query))["line"] == "/srv/views.py:24"
+
+
+@pytest.mark.parametrize(
+    "work",
+    [
+        (CHARGE,) * 4,
+        (replace(CHARGE, destination="other:443", wait_ms=400),),
+        (replace(CHARGE, wait_ms=160), Work("pause", 30, 0, 400)),
+        (replace(CHARGE, wait_ms=400), replace(FAILING, chance=0.6)),
+    ],
+    ids=["more calls", "new destination", "mostly another wait", "new exception"],
+)
+def test_a_release_is_blamed_for_its_own_changes(work):
+    finding = release_finding((Work("order", 10, 20), *work))
+    assert finding.title == "POST /order in 2"
+    assert "coincides" not in finding.text + finding.cause
+
+
+def test_a_release_finding_leads_with_the_largest_change_and_names_the_slow_host():
+    order = Work("order", 10, 35)
+    finding = release_finding((order, CHARGE), on_host_b=(order, CHARGE, Work("pause", 30, 0, 800)))
+    assert re.match(
+        r"shop got slower: POST /order lasts \d+ ms per request since 2, .* It takes \d+ ms of CPU", finding.text
+    )
+    assert finding.text.endswith("The host b accounts for it.")
+    assert finding.cause.endswith(", on host b")
+
+
+def test_the_slowest_host_is_not_named_if_all_got_slower():
+    usual = (Work("order", 10, 20), CHARGE)
+    finding = release_finding((*usual, Work("pause", 30, 0, 400)), on_host_b=(*usual, Work("pause", 30, 0, 1000)))
+    assert "host" not in finding.text + finding.cause
+
+
+def run_findings(*releases):
+    """Return the rises of a script that ran every two minutes until now. Each release is a list of durations."""
+    scripts, start_s = [], -120 * sum(map(len, releases))
+    for version, durations in enumerate(releases):
+        scripts.append(SimulatedProcess((("process", "0"), ("service_name", "shop"), ("version", str(version)))))
+        for seconds in durations:
+            scripts[-1].run(start_s, seconds, seconds / 2)
+            start_s += 120
+    return [finding for finding in tenant_of(*scripts).findings() if finding.kind is FindingKind.RISE]
+
+
+def test_a_script_whose_latest_runs_take_much_longer_is_a_rise():
+    [finding] = run_findings([1.2, 1.5, 1.3, 1.1, 1.4, 4, 9, 5, 6])
+    assert (finding.title, finding.change, finding.since_ms) == ("job.py", "1.3 s → 6 s", NOW_MS - 4 * 120_000)
+    assert finding.text.startswith("shop got slower without a deploy: job.py lasts 6 s per run, was 1.3.")
+    assert dict(parse_qsl(urlsplit(finding.path).query))["tab"] == "runs"
+
+
+@pytest.mark.parametrize(
+    "releases",
+    [
+        [[1] * 6 + [9] * 2],
+        [[1] * 4 + [9] * 4],
+        [[1] * 5 + [9] * 3 + [1]],
+        [[1, 6, 1, 1, 1, 1, 1] + [9] * 3],
+        [[0.2] * 5 + [0.9] * 3],
+        [[1] * 5, [9] * 3],
+    ],
+    ids=["two slow runs", "short history", "recovered", "varied before", "under a second", "deploy"],
+)
+def test_other_runs_are_no_rise(releases):
+    assert run_findings(*releases) == []
+
+
+def test_new_failures_name_their_exception_and_a_slow_host_is_named():
+    traffic = Traffic()
+    run(traffic, 0, 12, [ORDER, REFUND])
+    run(traffic, 0, 12, [ORDER], host="b")
+    run(traffic, 12, 24, [ORDER, plus(REFUND, replace(FAILING, chance=0.6))])
+    run(traffic, 12, 24, SLOW[:1], host="b")
+    [state] = states(traffic, 24)
+    failing, slower = (finding.text for finding in state.findings)
+    assert "POST /refund fails in" in failing
+    assert "was 0 %. The cause is loan (views.py:91): KeyError." in failing
+    assert slower.endswith("The host b accounts for it.")
+
+
+@pytest.mark.parametrize("per_minute", [5, 60, 600])
+def test_spikes_bursts_and_daily_load_are_no_rise(per_minute):
+    route = quiet_route(np.random.default_rng(per_minute), 3000, per_minute)
+    assert not any(route.has_rise(minute) for minute in range(90, 3000, 3))
+
+
+@pytest.mark.parametrize(
+    ("levels_ms", "start"),
+    [
+        pytest.param([*[100] * 30, *[500] * 3] * 2 + [100] * 17 + [200] * 7, 83, id="several earlier spikes"),
+        pytest.param([60] * 10 + [100] * 80, None, id="a dip at the start of the period"),
+    ],
+)
+def test_short_disturbances_of_the_baseline_neither_hide_nor_cause_a_rise(levels_ms, start):
+    calls = np.full(len(levels_ms), 60.0)
+    point = duration_rise(calls, calls * 1e6 * np.array(levels_ms))
+    assert (point and point.step) == start
+
+
+@pytest.mark.parametrize(("baseline_minutes", "is_found"), [(19, False), (20, True)])
+def test_a_rise_needs_twenty_calls_in_its_baseline(baseline_minutes, is_found):
+    calls = np.array([1.0] * baseline_minutes + [10.0] * 10)
+    levels_ms = np.array([100] * baseline_minutes + [400] * 10)
+
+    assert (duration_rise(calls, calls * 1e6 * levels_ms) is not None) is is_found

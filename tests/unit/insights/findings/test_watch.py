@@ -1,0 +1,83 @@
+"""Each service is checked on its own, fairly, and with a bounded delay."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import pytest
+from msgspec.structs import replace
+
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.releases import waiting_releases
+from ingest.insights.findings.schedule import CheckKind, CheckRecord, due_services
+from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.releases.detection import Releases
+from ingest.querier.types import QueryResult, SourceReport, UnavailableError
+from tests.support.findings.tenant import CPU, HourlySums, Tenant
+from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.unit.insights.findings.test_releases import SLOWER
+
+MINUTE_MS, HOUR_MS = 60_000, 3_600_000
+#: The time of the last analysis: half past the hour, so the current hour ends 30 minutes later.
+TRIED_MS = 1000 * HOUR_MS + 30 * MINUTE_MS
+
+
+@pytest.mark.parametrize(
+    ("last_push_after", "minutes", "is_due"),
+    [(1, 1, True), (0, 2, True), (0, 0, False), (-25, 20, False), (-25, 40, True), (-600, -600, True)],
+    ids=["new profiles", "came during the run", "too soon", "nothing new", "an hour is over", "clock set back"],
+)
+def test_when_the_next_run_is_due(last_push_after: int, minutes: int, is_due: bool) -> None:
+    last_push_ms, now_ms = (TRIED_MS + one * MINUTE_MS for one in (last_push_after, minutes))
+    assert AttentionState(judged_ms=TRIED_MS, tried_ms=TRIED_MS).is_due(last_push_ms, now_ms, MINUTE_MS) == is_due
+
+
+@pytest.mark.parametrize(("minutes", "due"), [(1, ["cheap"]), (19, ["cheap"]), (20, ["slow", "cheap"])])
+def test_a_slow_check_delays_only_its_own_service_and_not_for_long(minutes: int, due: list[str]) -> None:
+    records = {"cheap": CheckRecord(TRIED_MS, 50), "slow": CheckRecord(TRIED_MS - 1, 110_000)}
+    assert due_services(CheckKind.MEMORY, records, MINUTE_MS, TRIED_MS + minutes * MINUTE_MS) == due
+
+
+@dataclass
+class SlowComparer:
+    """Takes three seconds per comparison, and fails for the first service."""
+
+    seconds: float = 0.0
+    compared: list[str] = field(default_factory=list)
+
+    def compare(self, left, right, smallest_change):
+        self.seconds += 3
+        if right.matchers[0].value == "s00":
+            raise UnavailableError("The bucket is down.")
+        self.compared.append(right.matchers[0].value)
+        return QueryResult(SLOWER, SourceReport(), 0)
+
+
+@pytest.mark.slow
+def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minutes() -> None:
+    tenant, comparer, services = Tenant(), SlowComparer(), [f"s{number:02}" for number in range(21)]
+    for service in services:
+        for ago in range(1, 40):
+            tenant.add(CPU, ago, {"main": 1e9}, service_name=service, version="1" if ago > 15 else "2")
+    querier, state = tenant.querier(), AttentionState()
+    history = HourlySums(querier)
+    watch = AttentionWatch(
+        querier,
+        comparer,
+        history,
+        Releases(querier, history),
+        lambda *_: None,
+        lambda: comparer.seconds,
+        MINUTE_MS,
+        CallKinds(""),
+    )
+    first_ms = NOW_MS - 7 * MINUTE_MS
+    for now_ms in range(first_ms, NOW_MS, 15_000):
+        if state.is_due(now_ms, now_ms, MINUTE_MS):
+            state = replace(watch.analyse(TENANT, "version", state, {}, now_ms), tried_ms=now_ms, judged_ms=now_ms)
+        if now_ms == first_ms:
+            waiting = [one.text for one in waiting_releases(state.releases, now_ms)]
+            assert waiting == [f"{one} 2 will be compared with 1 in 1 minute." for one in services]
+    assert sorted(comparer.compared) == sorted(one.text.split()[0] for one in state.findings) == services[1:]
+    assert [one.service for one in waiting_releases(state.releases, NOW_MS)] == ["s00"]
+    assert state.failed == {"The bucket is down.": ["s00"]}

@@ -1,0 +1,141 @@
+"""The gate fails for a dearer script after three runs per side, and for calls that die with their process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pytest
+
+from ingest.cli.comparison_formats import Limit, as_markdown, as_text
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.releases.analysis.documents import comparison_document
+from ingest.insights.releases.comparer import PerCallComparer
+from ingest.profiles.call_types import CPU_TIME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.limits import Limits
+from ingest.querier.types import Selection
+from tests.support.findings.simulated_process import SERVER, Call, SimulatedProcess, at_line, steady, tenant_of
+from tests.support.querying.memory_sources import NOW_MS, TENANT
+
+GATE = Limit("+", 2)
+
+
+def release(version: str) -> SimulatedProcess:
+    return SimulatedProcess((("process", "0"), ("service_name", "shop"), ("version", version)))
+
+
+def compared(base: SimulatedProcess, head: SimulatedProcess) -> dict[str, Any]:
+    querier = tenant_of(base, head).querier()
+    left, right = (
+        Selection((TENANT,), (Matcher("version", "=", version),), CPU_TIME, NOW_MS - 36_000_000, NOW_MS)
+        for version in "12"
+    )
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: None, lambda _: Limits()))
+    return comparison_document(comparer.compare(left, right, 0.02).value, CPU_TIME, 0.02)
+
+
+def runs(version: str, cpu_seconds: Sequence[float], wait_seconds: float = 0.5) -> SimulatedProcess:
+    script = release(version)
+    for number, seconds in enumerate(cpu_seconds):
+        script.run(-30_000 + 10_000 * int(version) + 1000 * number, seconds + wait_seconds, seconds)
+    return script
+
+
+@pytest.mark.parametrize("wait_seconds", [0.5, 600])
+@pytest.mark.parametrize("base", [(1, 1.1, 0.9), (1, 1.1, 0.9, 1)])
+def test_a_script_that_takes_more_than_twice_the_cpu_time_fails(base: Sequence[float], wait_seconds: float) -> None:
+    result = compared(runs("1", base, wait_seconds), runs("2", (2.2, 2, 2.4), wait_seconds))
+    assert result["lines"][0].startswith("job.py takes 2.2 s of CPU per run, was 1.")
+    assert "job.py:3" in result["lines"][0]
+    assert GATE.exceeded(result)
+
+
+@pytest.mark.parametrize("head", [(1.05, 0.95, 1), (1.4, 1.3, 1.5), (1, 9, 1.1), (0.8, 2.2, 2.2)])
+def test_noise_and_single_slow_runs_pass(head: Sequence[float]) -> None:
+    result = compared(runs("1", (1, 1.1, 0.9)), runs("2", head))
+    assert (result["verdict"], GATE.exceeded(result)) == ("equal", [])
+
+
+def test_a_script_that_waits_much_longer_fails() -> None:
+    assert GATE.exceeded(compared(runs("1", (1, 1, 1), 2), runs("2", (1, 1, 1), 20)))
+
+
+def test_two_runs_give_seconds_per_run_but_no_verdict() -> None:
+    result = compared(runs("1", (1, 1)), runs("2", (3, 3)))
+    assert (result["verdict"], GATE.exceeded(result)) == ("unsure", [])
+    assert "Not compared (fewer than 3 runs on a side): job.py." in as_text(result, GATE)
+    assert "2 2 1.00 s 3.00 s 1.50 s 3.50 s job.py" in " ".join(as_text(result, GATE).split())
+    assert "| `job.py` | 2 | 2 | 1.00 s | 3.00 s | 1.50 s | 3.50 s |" in as_markdown(result, GATE)
+
+
+def computing(version: str, cpu_seconds: Mapping[str, float], count: int = 1) -> SimulatedProcess:
+    """Run a script for a minute, ``count`` times. It calls each function of ``cpu_seconds`` throughout."""
+    script = release(version)
+    for number in range(count):
+        script.run(-3000 + 1000 * int(version) + 100 * number, 60, sum(cpu_seconds.values()), functions=cpu_seconds)
+    return script
+
+
+def cause_changes(result: Mapping[str, Any]) -> dict[str, str]:
+    return {finding["function"]: finding["change"] for finding in result["findings"] if finding["is_cause"]}
+
+
+@pytest.mark.parametrize("counts", [(1, 1), (1, 2), (3, 3)])
+@pytest.mark.parametrize(
+    ("base", "changed", "change"),
+    [
+        ({"parse": 5, "render": 5}, {"render": 20}, "grew"),
+        ({"parse": 8, "render": 2, "log": 0.3}, {"render": 8, "log": 0.45}, "grew"),
+        ({"parse": 5, "render": 3, "write": 3}, {"render": 12, "write": 12}, "grew"),
+        ({"parse": 5, "render": 20}, {"render": 5}, "shrank"),
+    ],
+    ids=["even", "small function between", "majority", "faster"],
+)
+def test_work_that_is_constant_per_run_is_no_cause(
+    base: dict[str, float], changed: dict[str, float], change: str, counts: tuple[int, int]
+) -> None:
+    result = compared(computing("1", base, counts[0]), computing("2", base | changed, counts[1]))
+    assert cause_changes(result) == dict.fromkeys(changed.keys() - {"log"}, change)
+    assert "parse" not in result["sentence"]
+    assert bool(GATE.exceeded(result)) is (change == "grew")
+
+
+@pytest.mark.parametrize("scale", [0.5, 1, 1.3, 4])
+def test_a_faster_function_is_found_in_a_run_of_another_length(scale: float) -> None:
+    base = {"parse": 5.0, "render": 5.0, "write": 5.0}
+    head = {function: scale * seconds for function, seconds in (base | {"render": 0.5}).items()}
+    assert cause_changes(compared(computing("1", base), computing("2", head))) == {"render": "shrank"}
+
+
+def test_runs_say_nothing_about_a_side_that_has_other_work_too() -> None:
+    sides = release("1"), release("2")
+    for number, (process, seconds) in enumerate(zip(sides, (1, 4), strict=True)):
+        process.run(-3000 + 1000 * number, 1, 0.01)
+        for at in range(-3000 + 1000 * number, -2940 + 1000 * number, 10):
+            for function, cpu_seconds in {"parse": 1, "render": seconds, "write": seconds}.items():
+                process.send(CPU_TIME, at, (SERVER, (function, "/app/worker.py", 1)), cpu_seconds * 1e9)
+    assert compared(*sides)["verdict"] == "load"
+
+
+def serving(version: str, finished: int, ending: str, hung: int = 2) -> SimulatedProcess:
+    start, process = -3000 + 1000 * int(version), release(version)
+    process.serve(start, start + 100, steady(start, start + 2 * finished))
+    for first in range(start + 100, start + 100 + 10 * hung, 10):
+        process.serve(first, first + 5, [Call(first + 4.6, stack=at_line(20))], ending)
+    return process
+
+
+@pytest.mark.parametrize("finished", [29, 0])
+def test_two_killed_calls_fail_the_gate(finished: int) -> None:
+    result = compared(serving("1", 31, "", hung=0), serving("2", finished, "signal SIGKILL"))
+    share = "6.5" if finished else "100"
+    assert result["lines"][0] == (
+        f"POST /pay fails in {share} % of requests, was 0 %: process ended: signal SIGKILL, from views.py:20."
+    )
+    assert GATE.exceeded(result)
+
+
+@pytest.mark.parametrize(("base_hung", "ending"), [(0, "signal SIGTERM"), (1, "signal SIGKILL")])
+def test_a_shutdown_and_deaths_that_are_not_new_pass(base_hung: int, ending: str) -> None:
+    assert not GATE.exceeded(compared(serving("1", 35, ending, base_hung), serving("2", 29, ending)))

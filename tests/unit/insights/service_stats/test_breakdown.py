@@ -1,0 +1,67 @@
+"""A call's duration is split completely, however noisy its samples are."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from ingest.insights.service_stats.breakdown import (
+    NOT_SAMPLED,
+    OVERLAP,
+    extrapolated,
+    split_duration,
+    with_compiled_queries,
+)
+from ingest.insights.service_stats.line_table import line_rows, time_parts
+from ingest.insights.service_stats.stack_costs import CostKind, StackCost
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+
+LINES = [NO_SITE, *(CallSite(f"f{number % 7}", "app.py", number) for number in range(1, 40))]
+
+
+def random_costs(rng: Random, kind: CostKind) -> list[StackCost]:
+    return [
+        StackCost(rng.choice(LINES), rng.choice(LINES[1:]), kind, rng.expovariate(1), rng.random() < 0.2)
+        for _ in range(rng.choice((0, 3, 60)))
+    ]
+
+
+@pytest.mark.parametrize("own_only", [True, False])
+def test_both_columns_add_up_to_their_durations_and_only_overlap_is_negative(own_only: bool) -> None:
+    rng = Random(1)
+    for _ in range(100):
+        durations = [rng.uniform(1, 200), rng.uniform(1, 200)]
+        now, before = (
+            split_duration(one, *(random_costs(rng, kind) for kind in (CostKind.WAIT, CostKind.CPU, CostKind.SQL)))
+            for one in durations
+        )
+        assert all(one.value >= 0 or one.leaf == OVERLAP for one in now)
+        rows = line_rows(now, before, own_only)
+        assert [sum(row[side].total for row in rows) for side in (0, 1)] == pytest.approx(durations)
+
+
+@pytest.mark.parametrize(("calls", "values"), [(100, [30e6]), (3, [20e6, 10e6])])
+def test_calls_without_samples_are_extrapolated_only_from_enough_others(calls: int, values: list[float]) -> None:
+    wall = [StackCost(LINES[1], LINES[1], CostKind.WAIT, 20e6), StackCost(NO_SITE, NOT_SAMPLED, CostKind.WAIT, 10e6)]
+    assert [one.value for one in extrapolated(wall, calls)] == values
+
+
+def test_a_long_wait_without_a_stack_is_not_charged_to_the_sampled_lines() -> None:
+    wall = [StackCost(LINES[1], LINES[1], CostKind.WAIT, 20e6), StackCost(NO_SITE, NOT_SAMPLED, CostKind.WAIT, 900e6)]
+    assert extrapolated(wall, 100) == wall
+
+
+def test_concurrent_waits_share_the_duration() -> None:
+    wall = [StackCost(line, line, CostKind.WAIT, value) for line, value in ((LINES[1], 90), (LINES[2], 45))]
+    assert [row.now.total for row in line_rows(split_duration(90, wall, [], []), [], True)] == pytest.approx([60, 30])
+
+
+def test_a_line_that_also_fetches_rows_keeps_the_cpu_time_outside_its_query() -> None:
+    # Half of the time is in `execute`, and the thread has a core half of the time.
+    wall, cpu, sql = (
+        [StackCost(LINES[1], LINES[1], kind, value)]
+        for kind, value in ((CostKind.WAIT, 8), (CostKind.CPU, 4), (CostKind.SQL, 4))
+    )
+    parts = time_parts(split_duration(8, wall, with_compiled_queries(cpu, sql, wall), sql))
+    assert {name: value for _, name, value in parts} == {"SQL": 4, "CPU": 2, "waiting": 2}

@@ -1,0 +1,73 @@
+"""The rates of a short run are those of the program's own count and clock, wherever they are shown."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from ingest.insights.releases.call_costs import CallCosts
+from ingest.insights.releases.detection import Releases
+from ingest.insights.service_stats.reader import PageReader
+from ingest.insights.service_stats.services import read_services, with_calls
+from tests.support.comparing.traffic import Traffic
+from tests.support.profiles.pprof_model import Profile, Sample
+
+CALLS_PER_SECOND, CORES = 2, 0.04
+ROUTE = (("route", "/cart"),)
+
+
+def uploading(*lengths_s: float, after_ms: int = 1_700, pod: str = "a") -> Traffic:
+    """Return a process under constant load whose successive profiles have these lengths."""
+    traffic = Traffic()
+    time_ns = (traffic.start_ms + after_ms) * 10**6
+    for length_s in lengths_s:
+        for name, kind, per_second in (
+            ("process_cpu", ("cpu", "nanoseconds"), CORES * 1e9),
+            ("calls", ("calls", "count"), CALLS_PER_SECOND),
+        ):
+            sample = Sample((("cart", "views.py", 1),), (round(per_second * length_s),), ROUTE)
+            period_type = ("", "") if name == "calls" else kind
+            profile = Profile([sample], (kind,), period_type, 0, time_ns, round(length_s * 1e9))
+            traffic.profiles.append(((("__name__", name), ("pod", pod), ("service_name", "shop")), profile.encode()))
+        time_ns += round(length_s * 1e9)
+    return traffic
+
+
+@pytest.mark.parametrize(
+    ("lengths_s", "during"),
+    [
+        ((0.5, 10, 10, 2.5), (-1800, 1800)),
+        ((10, 10, 10, 1), (-40_000, 3600)),
+        ((45,), (-1800, 1800)),
+        ((10,) * 12, (19, 73)),
+    ],
+    ids=["short first and last upload", "long range", "one profile", "range within the run"],
+)
+def test_pages_and_the_table_of_calls_show_the_true_rates(
+    lengths_s: tuple[float, ...], during: tuple[int, int]
+) -> None:
+    traffic = uploading(*lengths_s)
+    (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', during)
+    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
+
+    [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
+    [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
+
+    assert (service.calls_per_second, service.cores) == pytest.approx((CALLS_PER_SECOND, CORES))
+    assert row.per_second == pytest.approx(CALLS_PER_SECOND)
+
+
+def test_rates_of_overlapping_pods_include_the_idle_time_between_them() -> None:
+    traffic = uploading(10, 10, 2.5)  # from 1.7 s to 24.2 s
+    traffic.profiles += uploading(3, 10, after_ms=6_100, pod="b").profiles
+    traffic.profiles += uploading(10, 4.5, after_ms=67_200, pod="c").profiles  # until 81.7 s
+    (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', (-1800, 1800))
+    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
+
+    [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
+    [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
+
+    pods = (22.5 + 13 + 14.5) / 80  # running at a time, on average
+    assert (service.calls_per_second, service.cores) == pytest.approx((pods * CALLS_PER_SECOND, pods * CORES))
+    assert row.per_second == pytest.approx(pods * CALLS_PER_SECOND)
