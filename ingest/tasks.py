@@ -19,7 +19,7 @@ RETAIN_TASK = "ingest.retain"
 COMPACT_TASK = "ingest.compact"
 WATCH_TASK = "ingest.watch_releases"
 RULES_TASK = "ingest.evaluate_rules"
-ATTENTION_TASK = "ingest.judge_attention"
+FINDINGS_TASK = "ingest.judge_attention"
 
 
 @shared_task(name=READ_TASK, ignore_result=True)
@@ -79,10 +79,10 @@ def evaluate_rules() -> None:
     periodic.evaluate_rules()
 
 
-@shared_task(name=ATTENTION_TASK, ignore_result=True)
-def judge_attention() -> None:
-    """Scan the tenants' profiles for findings that need attention."""
-    periodic.judge_attention()
+@shared_task(name=FINDINGS_TASK, ignore_result=True)
+def judge_findings() -> None:
+    """Scan the tenants' profiles for findings."""
+    periodic.judge_findings()
 
 
 @shared_task(name=TEST_TASK, ignore_result=True)

@@ -25,18 +25,18 @@ from ingest.api.rest import (
     status,
 )
 from ingest.api.rest.alert_groups import AlertGroupsView
-from ingest.api.rest.attention import AttentionView
 from ingest.api.rest.binaries import BinariesView
 from ingest.api.rest.calls import CallsView, DenominatorView
 from ingest.api.rest.compare import CompareView
 from ingest.api.rest.costs import CostsView
 from ingest.api.rest.endpoints import EndpointsView, LinesView
+from ingest.api.rest.findings import TenantFindingsView
 from ingest.api.rest.function import FunctionsView, FunctionView
 from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
-from ingest.api.rest.incidents import DeathsView, RunningView, RunsView
 from ingest.api.rest.occurrences import OccurrencesView
 from ingest.api.rest.overview import OverviewView
+from ingest.api.rest.process_state import DeathsView, RunningView, RunsView
 from ingest.api.rest.push import PushView
 from ingest.api.rest.receivers import ReceiversView, ReceiverTestView, ReceiverView
 from ingest.api.rest.releases import ReleasesView
@@ -144,7 +144,7 @@ urlpatterns = [
     path("api/v1/timeline", queries.TimelineView.as_view(), name="timeline"),
     path("api/v1/history", HistoryView.as_view(), name="history"),
     path("api/v1/occurrences", OccurrencesView.as_view(), name="occurrences"),
-    path("api/v1/attention", AttentionView.as_view()),
+    path("api/v1/attention", TenantFindingsView.as_view()),
     path("api/v1/costs", CostsView.as_view(), name="costs"),
     path("api/v1/overview", OverviewView.as_view(), name="services-overview"),
     path("api/v1/function", FunctionView.as_view(), name="function"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from ingest.cli import inbox, incidents, query, run, services
+from ingest.cli import inbox, process_state, query, run, services
 from ingest.cli.attach.command import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
@@ -47,9 +47,9 @@ for command in (
     services.findings,
     services.endpoints,
     services.lines,
-    incidents.running,
-    incidents.deaths,
-    incidents.runs,
+    process_state.running,
+    process_state.deaths,
+    process_state.runs,
     report,
     history,
     where,

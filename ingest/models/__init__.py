@@ -2,9 +2,9 @@
 
 from ingest.models.access import MAX_TOKENS, ApiToken, AuditEntry, Membership
 from ingest.models.alertmanager import AlertmanagerRecord
-from ingest.models.attention import AttentionRecord, PutAsideRecord
 from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, RollupRecord
 from ingest.models.debuginfo import DebugFileRecord
+from ingest.models.findings import AttentionRecord, PutAsideRecord
 from ingest.models.installation import InstallationRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting

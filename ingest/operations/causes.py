@@ -140,9 +140,9 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
     storage = facts.storage
     if not facts.away.keys().isdisjoint((Service.BUCKET, Service.DATABASE, Service.REDIS)):
         return
-    if storage.incident is not None:
-        yield HealthCause(storage.incident.value, storage.incident.message, storage.incident.advice)
-        if storage.incident.is_about_bucket:
+    if storage.mismatch is not None:
+        yield HealthCause(storage.mismatch.value, storage.mismatch.message, storage.mismatch.advice)
+        if storage.mismatch.is_about_bucket:
             return
     if storage.is_recovering:
         text = "The catalogue is out of date compared with the bucket, so queries may fail or lack data."

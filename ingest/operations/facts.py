@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from ingest.operations.identity import Incident
+from ingest.operations.identity import Mismatch
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
 from ring.core.states import InstanceState
@@ -83,7 +83,7 @@ class StorageFacts:
     elsewhere.
     """
 
-    incident: Incident | None = None
+    mismatch: Mismatch | None = None
     is_recovering: bool = False  #: the catalogue is older than the bucket
     damaged: tuple[DamagedBlock, ...] = ()
     quarantined: tuple[str, ...] = ()  #: ULIDs of the other blocks that compaction has failed on
@@ -92,7 +92,7 @@ class StorageFacts:
     @property
     def fails_queries(self) -> bool:
         """Whether queries that need the bucket may fail."""
-        lacks_bucket = self.incident is not None and self.incident.is_about_bucket
+        lacks_bucket = self.mismatch is not None and self.mismatch.is_about_bucket
         return lacks_bucket or self.is_recovering or any(block.is_only_copy for block in self.damaged)
 
 

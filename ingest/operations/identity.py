@@ -45,7 +45,7 @@ class DatabaseIdentity:
     has_stale_retention: bool = False  #: whether it is an older copy that lacks changes of retention settings
 
 
-class Incident(StrEnum):
+class Mismatch(StrEnum):
     """A mismatch between the database and the bucket that only an operator can resolve.
 
     Retention, compaction and backups are paused until the mismatch is resolved.
@@ -58,14 +58,14 @@ class Incident(StrEnum):
 
     @property
     def is_about_bucket(self) -> bool:
-        """Whether this incident suggests that the wrong bucket is configured. If so, the bucket's contents cannot be
+        """Whether this mismatch suggests that the wrong bucket is configured. If so, the bucket's contents cannot be
         trusted.
         """
-        return self in (Incident.BUCKET_MISSING, Incident.WRONG_BUCKET)
+        return self in (Mismatch.BUCKET_MISSING, Mismatch.WRONG_BUCKET)
 
     @property
     def message(self) -> str:
-        """A description of the incident for the operator."""
+        """A description of the mismatch for the operator."""
         return _MESSAGES[self][0]
 
     @property
@@ -75,36 +75,36 @@ class Incident(StrEnum):
 
 
 _MESSAGES: Final = {
-    Incident.DATABASE_REPLACED: (
+    Mismatch.DATABASE_REPLACED: (
         "The database does not belong to this bucket, so tenants' settings, users, tokens and rules may be "
         "missing. Retention, compaction and backups are paused.",
         'Stop the server and run "phlareweb restore --database-only BACKUP", or continue with this database: '
         '"phlareweb installation accept".',
     ),
-    Incident.STALE_RETENTION: (
+    Mismatch.STALE_RETENTION: (
         "The database is an older copy that lacks changes of tenants' retention settings. Retention, compaction and "
         "backups are paused.",
         'Apply the settings that "phlareweb installation status" lists, or keep the database\'s current '
         'settings with "phlareweb installation accept --force".',
     ),
-    Incident.BUCKET_MISSING: (
+    Mismatch.BUCKET_MISSING: (
         f"The bucket is missing or does not belong to this installation: it has no readable {IDENTITY_KEY}.",
         "Mount the bucket's volume, or correct PHLARE_BUCKET_DIR or PHLARE_S3_*. If the bucket is lost, "
         "restore a backup. To continue with the bucket's current contents, run \"phlareweb installation "
         'accept".',
     ),
-    Incident.WRONG_BUCKET: (
+    Mismatch.WRONG_BUCKET: (
         "The bucket belongs to a different installation than the database.",
         "Correct PHLARE_DATABASE_URL, PHLARE_BUCKET_DIR or PHLARE_S3_*.",
     ),
 }
 
 
-class IncidentError(Exception):
-    """An operation was rejected because of an incident."""
+class MismatchError(Exception):
+    """An operation was rejected because of a mismatch."""
 
-    def __init__(self, incident: Incident) -> None:
-        super().__init__(f"{incident.message} {incident.advice}")
+    def __init__(self, mismatch: Mismatch) -> None:
+        super().__init__(f"{mismatch.message} {mismatch.advice}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,28 +121,28 @@ class Pairing:
     lacks_blocks: bool = False
 
     @property
-    def incident(self) -> Incident | None:
+    def mismatch(self) -> Mismatch | None:
         """The mismatch between the database and the bucket. None if they match or can be paired automatically."""
         database, bucket = self.database, self.bucket
         if bucket is None:
             if database.bucket_id or self.lacks_blocks:
-                return Incident.BUCKET_MISSING
-            return Incident.DATABASE_REPLACED if database.is_replacement else None
+                return Mismatch.BUCKET_MISSING
+            return Mismatch.DATABASE_REPLACED if database.is_replacement else None
         if database.bucket_id not in ("", bucket.bucket_id):
-            return Incident.WRONG_BUCKET
+            return Mismatch.WRONG_BUCKET
         if database.database_id != bucket.database_id:
-            return Incident.DATABASE_REPLACED
-        return Incident.STALE_RETENTION if database.has_stale_retention else None
+            return Mismatch.DATABASE_REPLACED
+        return Mismatch.STALE_RETENTION if database.has_stale_retention else None
 
     @property
     def is_own_bucket(self) -> bool:
         """Whether the configured bucket belongs to this installation."""
-        return self.incident is None or not self.incident.is_about_bucket
+        return self.mismatch is None or not self.mismatch.is_about_bucket
 
     @property
     def is_behind(self) -> bool:
         """Whether the database is out of date. If so, its catalogue and deletions must be recovered from the bucket."""
-        if self.bucket is None or self.incident is Incident.WRONG_BUCKET:
+        if self.bucket is None or self.mismatch is Mismatch.WRONG_BUCKET:
             return False
         return self.bucket.sequence > self.database.sequence
 
@@ -152,4 +152,4 @@ class Pairing:
 
         If so, it is safe to delete the objects that the database marks as obsolete.
         """
-        return self.incident is None and not self.is_behind
+        return self.mismatch is None and not self.is_behind

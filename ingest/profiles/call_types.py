@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from ingest.profiles.incidents import DEATHS, RUNNING_CALLS, RUNS
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.process_state import DEATHS, RUNNING_CALLS, RUNS
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")

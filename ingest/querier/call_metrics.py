@@ -51,7 +51,7 @@ _STEPS_MS: Final = ((3 * MS_PER_HOUR, MS_PER_MINUTE), (25 * MS_PER_HOUR, WINDOW_
 _Point = tuple[Labels, int, float]
 
 
-class IncidentSeries(Protocol):
+class ProcessStateSeries(Protocol):
     """Computes ``RUNNING``, ``STUCK`` and ``PROCESS_DEATHS``."""
 
     def series(self, names: Collection[str], sel: Selection, step_ms: int) -> dict[Labels, dict[int, float]]:

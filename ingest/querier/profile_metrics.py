@@ -26,7 +26,7 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.pages import Alternatives
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
-from ingest.querier.call_metrics import CALL_METRICS, CallMetrics, IncidentSeries
+from ingest.querier.call_metrics import CALL_METRICS, CallMetrics, ProcessStateSeries
 from ingest.querier.history import History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
@@ -73,13 +73,13 @@ class ProfileMetrics:
         querier: Querier,
         history: History,
         tenants: tuple[str, ...],
-        incidents: IncidentSeries,
+        process_state: ProcessStateSeries,
         is_retained: Callable[[str], bool] = lambda _name: True,
     ) -> None:
         self._querier = querier
         self._history = history
         self._tenants = tenants
-        self._incidents = incidents
+        self._process_state = process_state
         self._is_retained = is_retained
 
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
@@ -102,7 +102,7 @@ class ProfileMetrics:
 
     def summed(self, is_retained: Callable[[str], bool]) -> ProfileMetrics:
         """Return a source whose ``profile_value`` is summed over the labels that ``is_retained`` rejects."""
-        return ProfileMetrics(self._querier, self._history, self._tenants, self._incidents, is_retained)
+        return ProfileMetrics(self._querier, self._history, self._tenants, self._process_state, is_retained)
 
     def label_sets(self, alternatives: Alternatives, start_ms: int, end_ms: int, limit: int = 0) -> set[Labels]:
         """Return the label sets of the matching series. See :meth:`Querier.series` for ``limit``.
@@ -174,7 +174,7 @@ class ProfileMetrics:
         stored = _stored(one for one in matchers if one.name != TYPE)
         sel = Selection(self._tenants, stored, None, start_ms, end_ms)
         metrics = CallMetrics(self._querier, sel)
-        for labels, points in (metrics.series(names) | self._incidents.series(names, sel, metrics.step_ms)).items():
+        for labels, points in (metrics.series(names) | self._process_state.series(names, sel, metrics.step_ms)).items():
             times_ms = sorted(points)
             samples = _samples(np.array(times_ms), np.array([points[one] for one in times_ms], float), metrics.step_ms)
             yield labels, *_with_stale_markers(*samples, min(metrics.step_ms, _LOOKBACK_MS))

@@ -22,15 +22,15 @@ from ingest.insights.service_stats.stack_costs import CostKind, StackCost, stack
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
-from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.types import Selection
 from ingest.ui.charts import histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.incidents import running_panel, stall_notice
 from ingest.ui.line_table import LineTable, excerpt
+from ingest.ui.process_state import running_panel, stall_notice
 from ingest.ui.service_scope import ServiceScope
 
 #: The values of ``show``. Those of exemplar calls are also the values of their label ``outcome``.

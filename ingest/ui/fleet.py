@@ -19,7 +19,7 @@ from ingest.api.http.compression import compress
 from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.rest.serializers import SelectorQuery
 from ingest.api.sources import check_complete
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.reader import PageReader
 from ingest.profiles.notices import APPROXIMATE_NOTICE
@@ -51,9 +51,9 @@ class FleetPage:
         return get_page_reader(self.tenants)
 
     @property
-    def incidents(self) -> IncidentReader:
+    def process_state(self) -> ProcessStateReader:
         """Runs the page's queries for running calls, deaths and runs."""
-        return IncidentReader(self.reader.querier, self.reader.log.value)
+        return ProcessStateReader(self.reader.querier, self.reader.log.value)
 
     @cached_property
     def selection(self) -> Selection:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_peak
 from ingest.insights.process_state.reader import upload_at
 from ingest.insights.service_stats.timelines import TimeGrid
-from ingest.profiles.incidents import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
+from ingest.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
 from ingest.profiles.processes import host_of, process_title
 from ingest.profiles.stacks.call_sites import call_sites
 from ingest.time_units import MS_PER_MINUTE
@@ -22,7 +22,7 @@ _LATEST_MS: Final = 3 * MS_PER_MINUTE
 
 def peak_panel(scope: ServiceScope) -> dict[str, Any]:
     """Return the most memory that one process had in the range, with the lines that held it if they are known."""
-    reader, types = scope.page.incidents, scope.service.types
+    reader, types = scope.page.process_state, scope.service.types
     kind = HEAP_PEAK if HEAP_PEAK in types.every else types.heap or types.memory
     peak = kind and read_peak(reader, scope.now, kind)
     if not (kind and peak):
@@ -42,7 +42,7 @@ def limit_panel(scope: ServiceScope) -> dict[str, Any]:
     """Return the usage of the cgroup that is closest to its limit, and a chart of the fullest cgroup at each time."""
     if CGROUP_LIMIT not in scope.service.types.every:
         return {}
-    reader, charts = scope.page.incidents, scope.charts()
+    reader, charts = scope.page.process_state, scope.charts()
     grid = charts.grid if charts else TimeGrid.of(scope.service)
     # The service's period ends within a step, so its last uploads may be a little later.
     end_ms = min(scope.whole.end_ms, scope.service.end_ms + _LATEST_MS // 2)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from ingest.insights.process_state.runs import ScriptRun, previous_run, read_failure_stack, read_runs
 from ingest.insights.service_stats.endpoints import run_costs
 from ingest.profiles.call_types import BACKLOG_WALL
-from ingest.profiles.incidents import RUNS
+from ingest.profiles.process_state import RUNS
 from ingest.profiles.processes import host_of
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable
@@ -21,12 +21,12 @@ _FIGURES: Final = {"duration": "Duration", "cpu": "CPU time", "queries": "Querie
 def is_between_runs(scope: ServiceScope) -> bool:
     """Return whether a service has sent nothing since a run ended. Otherwise its live profiles show it better."""
     since_ms, _ = scope.service.activity.totals[-1][0]
-    return bool(scope.page.incidents.rows(replace(scope.whole, start_ms=since_ms), (RUNS,), ())[0])
+    return bool(scope.page.process_state.rows(replace(scope.whole, start_ms=since_ms), (RUNS,), ())[0])
 
 
 def runs_tab(scope: ServiceScope) -> dict[str, Any]:
     """Show the run in the URL, or else the latest, beside the baseline in the URL, or else the previous run."""
-    reader, sel = scope.page.incidents, scope.whole
+    reader, sel = scope.page.process_state, scope.whole
     if not (runs := read_runs(reader, sel)):
         return {}
     by_id, given = {run.id: run for run in runs}, scope.page.given

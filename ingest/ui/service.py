@@ -19,7 +19,7 @@ from ingest.insights.service_stats.services import with_calls
 from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, QUERY_DURATION
-from ingest.profiles.incidents import RUNS
+from ingest.profiles.process_state import RUNS
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
@@ -27,9 +27,9 @@ from ingest.ui.charts import shown_time
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.incidents import deaths_tab, recent_deaths, running_panel, stall_notice
 from ingest.ui.line_table import LineTable
 from ingest.ui.memory_extremes import limit_panel, peak_panel
+from ingest.ui.process_state import deaths_tab, recent_deaths, running_panel, stall_notice
 from ingest.ui.releases import releases_tab
 from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names

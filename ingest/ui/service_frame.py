@@ -11,9 +11,9 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.services import ServiceTypes, read_types
 from ingest.profiles.call_types import QUERIES
-from ingest.profiles.incidents import DEATHS, RUNS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.process_state import DEATHS, RUNS
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.ui.fleet import DEFAULT_START, FleetPage

@@ -6,14 +6,14 @@ from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path
 
-from ingest.ui import attention, calls, endpoint, libraries, reports, service, sign_in, views
+from ingest.ui import calls, endpoint, home, libraries, reports, service, sign_in, views
 
 urlpatterns = [
-    path("", attention.home, name="home"),
-    path("aside", attention.aside, name="put-aside"),
+    path("", home.home, name="home"),
+    path("aside", home.aside, name="put-aside"),
     path("explore", views.explore, name="explore"),
     path("graph", views.graph, name="graph"),
-    path("overview", attention.overview, name="overview"),
+    path("overview", home.overview, name="overview"),
     path("service", service.service, name="service"),
     path("endpoint", endpoint.endpoint, name="endpoint"),
     path("calls", calls.calls, name="calls-page"),

@@ -21,7 +21,7 @@ from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.folder import SECRET_KEY, SETTINGS_FILE
 from ingest.maintenance.backup.service import BackupSource
 from ingest.models import BlockRecord
-from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
+from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, MismatchError
 from ingest.operations.types import Actor
 from ingest.storage.files.fs import unescape_component
 from ingest.wiring import installation, processes
@@ -54,7 +54,7 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
             SETTINGS_FILE: _server_settings(folder),
         }
         identity = _checked_identity()
-    except IncidentError as error:
+    except MismatchError as error:
         raise BackupError(str(error)) from error
     except DatabaseError as error:
         raise BackupError(

@@ -12,7 +12,7 @@ import msgspec
 import structlog
 from django.conf import settings
 
-from ingest.adapters.alerting import attention_records
+from ingest.adapters.alerting import finding_records
 from ingest.adapters.read_path.priority import in_background
 from ingest.alerting.rules.alert_groups import AlertGroup, group_alerts
 from ingest.alerting.rules.alerts import AlertState
@@ -22,10 +22,10 @@ from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.alerts import alert_subject, charted_quantity, of_alerts
 from ingest.insights.findings.current import of_inbox, of_server
 from ingest.insights.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
-from ingest.insights.findings.incidents import judge_incidents
+from ingest.insights.findings.process_state import judge_process_state
 from ingest.insights.findings.releases import WaitingRelease, waiting_releases
-from ingest.insights.findings.watch import AttentionState, AttentionWatch
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.findings.watch import FindingsState, FindingsWatch
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
@@ -52,7 +52,7 @@ _ACTIVE_MS: Final = 3 * 86_400_000
 #: A tenant's first profiles are in a block after at most this long.
 _FIRST_MS: Final = 3 * 3_600_000
 
-take_back = attention_records.take_back
+take_back = finding_records.take_back
 
 
 # ------------------------------------------------------------------------------------------------------------ worker
@@ -63,42 +63,44 @@ def judge() -> None:
     since_ms = _now_ms() - _ACTIVE_MS
     try:
         # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
-        tenants = attention_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
+        tenants = finding_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
     except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
         return
     for tenant in tenants:
         try:
-            _judge_incidents(tenant)
+            _judge_process_state(tenant)
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("attention_not_judged", tenant=tenant, problem=str(error))
     with in_background(max_pause_seconds=settings.INGEST.tick_seconds / 2) as reads:
         for tenant, last_push_ms in tenants.items():
             try:
-                state = attention_records.read_state(tenant)
+                state = finding_records.read_state(tenant)
                 if state.is_due(last_push_ms, _now_ms(), _pause_ms()):
-                    attention_records.write_state(tenant, _tried(tenant, state, reads.monotonic))
+                    finding_records.write_state(tenant, _tried(tenant, state, reads.monotonic))
             except UnavailableError as error:
                 log.warning("attention_not_judged", tenant=tenant, problem=str(error))
 
 
-def _judge_incidents(tenant: str) -> None:
+def _judge_process_state(tenant: str) -> None:
     """Update the findings that cannot wait: stuck calls and deaths. The queries are short, and yield to no others."""
-    state = attention_records.read_state(tenant)
+    state = finding_records.read_state(tenant)
     known, now_ms = state.incidents, _now_ms()
     if not (known or state.may_have_incidents):
         return
-    incidents = judge_incidents(IncidentReader(processes.get_querier()), get_duration_history(), tenant, known, now_ms)
+    incidents = judge_process_state(
+        ProcessStateReader(processes.get_querier()), get_duration_history(), tenant, known, now_ms
+    )
     if incidents != known:  # the state is read again, because another worker may have analysed the tenant meanwhile
-        state = attention_records.read_state(tenant)
-        attention_records.write_state(tenant, msgspec.structs.replace(state, incidents=incidents))
+        state = finding_records.read_state(tenant)
+        finding_records.write_state(tenant, msgspec.structs.replace(state, incidents=incidents))
 
 
 def _pause_ms() -> int:
     return round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000)
 
 
-def _tried(tenant: str, state: AttentionState, monotonic: Callable[[], float]) -> AttentionState:
+def _tried(tenant: str, state: FindingsState, monotonic: Callable[[], float]) -> FindingsState:
     """Analyse a tenant's profiles and return the new state. If the analysis fails, return the previous state with the
     error.
     """
@@ -111,14 +113,14 @@ def _tried(tenant: str, state: AttentionState, monotonic: Callable[[], float]) -
     return msgspec.structs.replace(found, tried_ms=now_ms)
 
 
-def _judged(tenant: str, state: AttentionState, now_ms: int, monotonic: Callable[[], float]) -> AttentionState:
+def _judged(tenant: str, state: FindingsState, now_ms: int, monotonic: Callable[[], float]) -> FindingsState:
     last_push_ms: dict[str, int] = {}
     for row in get_inbox().rows(tenant):
         service = row.document["service_name"]
         last_push_ms[service] = max(last_push_ms.get(service, 0), row.document["at_ms"])
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
     kinds = CallKinds(processes.get_limits(tenant).health_check_routes)
-    watch = AttentionWatch(
+    watch = FindingsWatch(
         querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, monotonic, _pause_ms(), kinds
     )
     found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
@@ -171,7 +173,7 @@ def _values(vector: Vector, row: int) -> Values:
 
 
 @dataclass(frozen=True, slots=True)
-class Attention:
+class TenantFindings:
     """The findings to show to one user."""
 
     findings: list[Finding]
@@ -183,7 +185,7 @@ class Attention:
     waiting: tuple[WaitingRelease, ...] = ()
 
 
-def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attention:
+def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantFindings:
     """Return the current findings for a user. With `may_silence`, alerts have a link that silences them.
 
     If one source of findings fails, the failure is reported in the result's `unknown` field, and the other findings are
@@ -198,7 +200,7 @@ def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attent
             unknown.append(str(error))
             return otherwise
 
-    state = known(lambda: attention_records.read_state(tenant), AttentionState())
+    state = known(lambda: finding_records.read_state(tenant), FindingsState())
     alerts: list[AlertGroup] = known(lambda: get_alert_groups((tenant,)).groups, [])
     rows: list[Row] = known(lambda: get_inbox().rows(tenant), [])
     hours: list[HourCount] = known(lambda: get_inbox().hours(tenant, now_ms), [])
@@ -209,7 +211,7 @@ def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attent
             "" if "" in services else f" of {services[0]}" if len(services) == 1 else f" of {len(services)} services"
         )
         unknown.append(f"The profiles{whose} cannot be analysed: {problem}")
-    seen: list[Dismissal] = known(lambda: attention_records.aside(tenant, person), [])
+    seen: list[Dismissal] = known(lambda: finding_records.aside(tenant, person), [])
     found = worst_first(
         [
             *of_server(get_health_watch().verdict),
@@ -226,7 +228,7 @@ def get_attention(tenant: str, person: str, may_silence: bool = False) -> Attent
     elif not has_profiles and not settings.INGEST.inbox_rows:
         has_profiles = known(lambda: _has_profiles(tenant), True)
         has_metrics = not has_profiles and known(lambda: _has_metrics(tenant), False)
-    return Attention(
+    return TenantFindings(
         [one for one in found if one.id not in dismissed],
         [one for one in found if one.id in dismissed],
         state.judged_ms,
@@ -242,9 +244,9 @@ def dismiss(tenant: str, person: str, finding: str) -> None:
 
     Does nothing if the finding no longer exists. Raises UnavailableError.
     """
-    for one in get_attention(tenant, person).findings:
+    for one in get_findings(tenant, person).findings:
         if one.id == finding:
-            attention_records.dismiss(tenant, person, one, _now_ms())
+            finding_records.dismiss(tenant, person, one, _now_ms())
 
 
 def _has_profiles(tenant: str) -> bool:

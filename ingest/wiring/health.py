@@ -54,17 +54,17 @@ def get_health_checks() -> HealthChecks:
 
 def _check_database() -> str:
     detail = service_checks.check_database()
-    incident = get_health_watch().facts.storage.incident
-    if incident is not None and not incident.is_about_bucket:
-        raise LookupError(incident.message)
+    mismatch = get_health_watch().facts.storage.mismatch
+    if mismatch is not None and not mismatch.is_about_bucket:
+        raise LookupError(mismatch.message)
     return detail
 
 
 def _check_bucket() -> str:
     detail, facts = check_block_storage(), get_health_watch().facts
-    incident = facts.storage.incident
-    if incident is not None and incident.is_about_bucket:
-        raise LookupError(incident.message)
+    mismatch = facts.storage.mismatch
+    if mismatch is not None and mismatch.is_about_bucket:
+        raise LookupError(mismatch.message)
     for name, report in facts.reports.items():
         if report.upload_problem:
             raise LookupError(f"Uploads of {name} fail: {report.upload_problem}")
@@ -72,8 +72,8 @@ def _check_bucket() -> str:
 
 
 def _check_blocks(client: redis.Redis) -> str:
-    incident = get_health_watch().facts.storage.incident
-    if incident is not None and incident.is_about_bucket:  # no block is readable, so do not suggest quarantining
+    mismatch = get_health_watch().facts.storage.mismatch
+    if mismatch is not None and mismatch.is_about_bucket:  # no block is readable, so do not suggest quarantining
         return "unknown while the bucket is unusable"
     return service_checks.check_damaged_blocks(client)
 

@@ -1,4 +1,4 @@
-"""Reconciles the database and the bucket: pairs them, recovers the database, and resolves incidents.
+"""Reconciles the database and the bucket: pairs them, recovers the database, and resolves mismatches.
 
 Unless documented otherwise, the functions raise BucketError and django.db.DatabaseError.
 """
@@ -29,7 +29,7 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.orm_audit import record_access
-from ingest.operations.identity import Incident, IncidentError, Pairing
+from ingest.operations.identity import Mismatch, MismatchError, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
@@ -61,17 +61,17 @@ def shared_names(variables: Iterable[str]) -> list[str]:
 
 
 def require_own_bucket(bucket: Bucket) -> None:
-    """Raise IncidentError unless the configured bucket is the bucket that the catalogue describes."""
-    incident = read_pairing(bucket).incident
-    if incident is not None and incident.is_about_bucket:
-        raise IncidentError(incident)
+    """Raise MismatchError unless the configured bucket is the bucket that the catalogue describes."""
+    mismatch = read_pairing(bucket).mismatch
+    if mismatch is not None and mismatch.is_about_bucket:
+        raise MismatchError(mismatch)
 
 
 def require_consistency() -> Pairing:
-    """Synchronize the database and the bucket and return their pairing. Raises IncidentError during an incident."""
+    """Synchronize the database and the bucket and return their pairing. Raises MismatchError during a mismatch."""
     pairing = synchronize_if_writable()
-    if pairing.incident is not None:
-        raise IncidentError(pairing.incident)
+    if pairing.mismatch is not None:
+        raise MismatchError(pairing.mismatch)
     return pairing
 
 
@@ -94,12 +94,12 @@ def synchronize_if_writable() -> Pairing:
 def synchronize() -> Pairing:
     """Make all repairs that need no operator, and return the resulting identities of the database and the bucket.
 
-    The repairs are: updating an outdated database, ending an incident whose cause is gone, pairing a new database with
+    The repairs are: updating an outdated database, ending a mismatch whose cause is gone, pairing a new database with
     its bucket, and copying new deletions, revocations and retention settings to the bucket.
     """
     bucket = upload_bucket()
     pairing = recover_if_behind()
-    if pairing.incident is Incident.STALE_RETENTION and not bucket_metadata.retention_differences(bucket):
+    if pairing.mismatch is Mismatch.STALE_RETENTION and not bucket_metadata.retention_differences(bucket):
         update_database_identity(has_stale_retention=False)
         pairing = read_pairing(bucket)
     if pairing.is_consistent and not pairing.database.bucket_id:
@@ -144,7 +144,7 @@ def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iter
 
 
 def accept(actor: Actor) -> RebuildResult:
-    """End an incident by accepting the current state of this database and the configured bucket, and pairing them."""
+    """End a mismatch by accepting the current state of this database and the configured bucket, and pairing them."""
     before = read_pairing(blocks_bucket())
     rebuilt = recover_database()
     if before.bucket is not None and before.bucket.database_id != before.database.database_id:
@@ -153,7 +153,7 @@ def accept(actor: Actor) -> RebuildResult:
     # bucket's backups. ``removed`` alone does not show such a loss: it omits metrics blocks, and is empty if a failed
     # attempt has already rebuilt the catalogue.
     _pair(new_id() if before.bucket is None and (rebuilt.removed or not rebuilt.blocks) else "")
-    record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the incident {before.incident}")
+    record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the mismatch {before.mismatch}")
     return rebuilt
 
 

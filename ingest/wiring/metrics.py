@@ -10,8 +10,8 @@ from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.distributor.types import PushResult
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.metrics import IncidentMetrics
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.metrics import ProcessStateMetrics
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
@@ -33,8 +33,8 @@ def _querier() -> Querier:
 
 def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request."""
-    incidents = IncidentMetrics(IncidentReader(processes.get_querier()), get_duration_history())
-    profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants, incidents)
+    process_state = ProcessStateMetrics(ProcessStateReader(processes.get_querier()), get_duration_history())
+    profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants, process_state)
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
 
 

@@ -49,7 +49,7 @@ def check_storage() -> None:
 
 
 def retain() -> None:
-    """Mark and delete blocks that are older than their tenants' retention periods, unless there is an incident."""
+    """Mark and delete blocks that are older than their tenants' retention periods, unless there is a mismatch."""
     once("retentions", lambda: PeriodicRunner(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
 
 
@@ -60,7 +60,7 @@ def repair_catalogue() -> None:
 
 
 def compact() -> None:
-    """Plan compactions and send the jobs to workers, unless there is an incident."""
+    """Plan compactions and send the jobs to workers, unless there is a mismatch."""
     if catalogue.get_storage_maintenance().is_consistent:
         interval_seconds = settings.INGEST.compaction_interval_seconds
         once("compactions", lambda: PeriodicRunner(interval_seconds, time.monotonic)).run(compaction.plan)
@@ -80,9 +80,9 @@ def evaluate_rules() -> None:
     once("rule_rounds", lambda: BackgroundRunner("rules", rules.evaluate_due)).start_round()
 
 
-def judge_attention() -> None:
+def judge_findings() -> None:
     """Analyse the tenants' profiles for findings to show on the home page."""
-    once("attention_rounds", lambda: BackgroundRunner("attention", findings.judge)).start_round()
+    once("findings_rounds", lambda: BackgroundRunner("findings", findings.judge)).start_round()
 
 
 def _send_reports() -> None:

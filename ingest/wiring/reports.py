@@ -9,7 +9,7 @@ import structlog
 from django.conf import settings
 from django.utils.timezone import get_current_timezone
 
-from ingest.adapters.alerting.attention_records import stored_since
+from ingest.adapters.alerting.finding_records import stored_since
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.report_records import OrmLedger

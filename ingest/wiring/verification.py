@@ -19,7 +19,7 @@ from ingest.wiring import installation, processes
 def get_verifier(is_thorough: bool) -> Verifier:
     """Return a verifier that compares the bucket with the catalogue. With ``is_thorough``, it also reads every block.
 
-    Raises IncidentError if the bucket belongs to another installation. Also raises BucketError and
+    Raises MismatchError if the bucket belongs to another installation. Also raises BucketError and
     django.db.DatabaseError.
     """
     installation.require_own_bucket(blocks_bucket())

@@ -43,7 +43,7 @@ MODULES = (
     "access",
     "compare",
     "releases",
-    "attention",
+    "findings",
     "first_page",
     "accuracy",
 )

@@ -20,7 +20,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.browser.conftest import WIDE, in_pixels, picture
 from tests.browser.test_admin import signed_in
-from tests.browser.test_attention_page import PATIENCE_SECONDS
+from tests.browser.test_home_page import PATIENCE_SECONDS
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.browser.explore_page import CPU, explore
 from tests.support.browser.pages import TrackedPage

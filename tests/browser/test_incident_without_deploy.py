@@ -13,7 +13,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.conftest import picture
-from tests.browser.test_attention_page import is_listed
+from tests.browser.test_home_page import is_listed
 from tests.browser.test_real_service import check_layout, open_row
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push

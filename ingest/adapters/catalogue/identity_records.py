@@ -21,7 +21,7 @@ from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucke
 from ingest.adapters.db.database import database
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
-from ingest.operations.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Incident, Pairing
+from ingest.operations.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Mismatch, Pairing
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
@@ -138,7 +138,7 @@ class _MountedBucket(LocalBucket):
                 is_paired = bool(database_identity().bucket_id)
             # a worker may have paired the database and the bucket in the meantime
             if is_paired and not self.exists(IDENTITY_KEY):
-                raise BucketError(Incident.BUCKET_MISSING.message, transient=True)
+                raise BucketError(Mismatch.BUCKET_MISSING.message, transient=True)
 
 
 def _decode(content: bytes) -> BucketIdentity:

@@ -18,7 +18,7 @@ from ingest.adapters.catalogue.identity_records import advance_sequence, read_pa
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants import membership_records, token_records
 from ingest.models import ApiToken, Membership
-from ingest.operations.identity import GRANTS_KEY, Incident, Pairing
+from ingest.operations.identity import GRANTS_KEY, Mismatch, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
@@ -42,7 +42,7 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
 
     Raises BucketError and django.db.DatabaseError.
     """
-    if pairing.bucket is None or pairing.is_behind or pairing.incident not in (None, Incident.STALE_RETENTION):
+    if pairing.bucket is None or pairing.is_behind or pairing.mismatch not in (None, Mismatch.STALE_RETENTION):
         return
     recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
     current = _current()

@@ -70,7 +70,7 @@ def read_storage_facts(client: redis.Redis) -> StorageFacts:
         quarantined = quarantined_blocks().difference(block.ulid for block in damaged)
     finally:
         release_connection()
-    return StorageFacts(pairing.incident, pairing.is_behind, damaged, tuple(sorted(quarantined)), overdue)
+    return StorageFacts(pairing.mismatch, pairing.is_behind, damaged, tuple(sorted(quarantined)), overdue)
 
 
 def check_damaged_blocks(client: redis.Redis) -> str:

@@ -9,7 +9,7 @@ from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
 from ingest.api.mcp.text import TextBuilder, shown
-from ingest.api.rest.attention import attention_document
+from ingest.api.rest.findings import findings_document
 from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.documents import endpoints_document, lines_document, read_service, run_document
 from ingest.insights.service_stats.scope import ComparedService
@@ -52,7 +52,7 @@ def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
     """Return the findings."""
     if len(caller.tenants) > 1:
         raise ToolError("Findings are listed for one tenant at a time.")
-    return _text(caller.link("overview"), finding_lines(attention_document(caller.tenants[0], ""), args.service))
+    return _text(caller.link("overview"), finding_lines(findings_document(caller.tenants[0], ""), args.service))
 
 
 def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:

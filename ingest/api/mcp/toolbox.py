@@ -23,8 +23,8 @@ from ingest.api.mcp.endpoints import (
 )
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
-from ingest.api.mcp.incidents import IncidentArguments, process_deaths, running_calls, script_runs
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
+from ingest.api.mcp.process_state import ProcessStateArguments, process_deaths, running_calls, script_runs
 from ingest.api.mcp.services import ListServices, list_services
 from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder
 from ingest.querier.types import QueryRejectedError, UnavailableError
@@ -108,21 +108,21 @@ TOOLS: Final = (
         "running_calls",
         "Running and stuck calls",
         "Lists the requests and tasks running at the end of the range, with their ages and lines. Use it for hangs.",
-        IncidentArguments,
+        ProcessStateArguments,
         running_calls,
     ),
     Tool(
         "process_deaths",
         "Why processes died",
         "Lists crashed or killed processes, with the cause, the last stack, the running calls and the memory.",
-        IncidentArguments,
+        ProcessStateArguments,
         process_deaths,
     ),
     Tool(
         "script_runs",
         "Runs of scripts",
         "Lists the runs of scripts and batch jobs, with outcome, duration, CPU time, queries and peak memory.",
-        IncidentArguments,
+        ProcessStateArguments,
         script_runs,
     ),
     Tool(

@@ -9,17 +9,17 @@ from dataclasses import replace
 from ingest.insights.findings.findings import Finding, FindingKind, service_page
 from ingest.insights.findings.thresholds import DEATH_HOURS, LATE_DEATH_MINUTES
 from ingest.insights.process_state.deaths import Death, read_deaths, read_last_memory, read_last_stack
-from ingest.insights.process_state.reader import IncidentReader
-from ingest.profiles.incidents import DEATHS, OUT_OF_MEMORY
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
 from ingest.text.units import elapsed, quantity, shown_ns
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
 
-def judge_deaths(reader: IncidentReader, tenant: str, known: Sequence[Finding], now_ms: int) -> Iterator[Finding]:
+def judge_deaths(reader: ProcessStateReader, tenant: str, known: Sequence[Finding], now_ms: int) -> Iterator[Finding]:
     """Yield a finding for each service in which a process died lately. It describes the latest death.
 
     The ``known`` findings stay until they expire or another process dies, so this usually takes one short query.
@@ -38,7 +38,7 @@ def judge_deaths(reader: IncidentReader, tenant: str, known: Sequence[Finding], 
     yield from findings.values()
 
 
-def _finding(reader: IncidentReader, sel: Selection, deaths: Sequence[Death]) -> Finding:
+def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]) -> Finding:
     death, earlier = deaths[0], len(deaths) - 1
     host = host_of(death.process)
     cause = "cause unknown" if death.cause == "unknown" else death.cause

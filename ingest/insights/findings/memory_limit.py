@@ -18,7 +18,7 @@ from ingest.insights.findings.thresholds import (
     NEARLY_FULL,
 )
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import host_of
@@ -64,7 +64,7 @@ def forecast(cgroup: CgroupMemory) -> LimitForecast | None:
     return None
 
 
-def judge_memory_limit(reader: IncidentReader, tenant: str, service: str, now_ms: int) -> Finding | None:
+def judge_memory_limit(reader: ProcessStateReader, tenant: str, service: str, now_ms: int) -> Finding | None:
     """Return a finding about the cgroup of a service that will reach its limit first, or None."""
     start_ms = now_ms - (max(LIMIT_WINDOW_MINUTES) + 2) * MS_PER_MINUTE
     sel = Selection((tenant,), (Matcher(LABEL_SERVICE_NAME, "=", service),), None, start_ms, now_ms)

@@ -27,7 +27,7 @@ from ingest.insights.findings.thresholds import (
     RISE_MINUTES,
     RUN_RISE_HOURS,
 )
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import ScriptRun, read_runs
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
@@ -139,7 +139,7 @@ class RiseCheck:
         recent = replace(self._selection, end_ms=self.now_ms - _DELIVERY_MS)
         longer = replace(recent, start_ms=self.now_ms - RUN_RISE_HOURS * MS_PER_HOUR)
         by_script: dict[str, list[ScriptRun]] = defaultdict(list)
-        for run in read_runs(IncidentReader(self.querier), longer if self.querier.reads_all_of(longer) else recent):
+        for run in read_runs(ProcessStateReader(self.querier), longer if self.querier.reads_all_of(longer) else recent):
             by_script[run.script].append(run)
         for script, listed in by_script.items():
             handler, release = Handler(LABEL_TASK, script), label_value(listed[0].labels, self.release_label)

@@ -8,21 +8,23 @@ from dataclasses import replace
 
 from ingest.insights.findings.findings import Finding, FindingKind, Link, endpoint, service_page
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.thresholds import MIN_STUCK_SECONDS
-from ingest.profiles.incidents import RUNNING_CALLS, age_seconds
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import RUNNING_CALLS, age_seconds
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
 from ingest.text.units import counted, elapsed, quantity
 from ingest.time_units import MS_PER_HOUR
 
 
-def judge_stuck_calls(reader: IncidentReader, history: DurationHistory, tenant: str, now_ms: int) -> Iterator[Finding]:
+def judge_stuck_calls(
+    reader: ProcessStateReader, history: DurationHistory, tenant: str, now_ms: int
+) -> Iterator[Finding]:
     """Yield a finding for each line of a service at which the oldest stuck call of a handler is.
 
     This takes one query unless a call is old enough to be stuck.

@@ -1,4 +1,4 @@
-"""The thresholds of findings, each with its unit and reason. ``docs/reference/attention.md`` has the main ones."""
+"""The thresholds of findings, each with its unit and reason. ``docs/reference/findings.md`` has the main ones."""
 
 from __future__ import annotations
 

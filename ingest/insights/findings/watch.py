@@ -31,14 +31,14 @@ from ingest.insights.findings.schedule import (
 from ingest.insights.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.insights.findings.stalls import StallCheck
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import CALL_DURATION, STALLS
-from ingest.profiles.incidents import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
 from ingest.querier.history import History
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
@@ -50,7 +50,7 @@ _LATE_MS: Final = 5 * 60_000
 _RECENT_HOURS: Final = SENT_HOURS + STOPPED_HOURS
 
 
-class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
+class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
     """The stored findings and check times of a tenant. Times are Unix milliseconds."""
 
     judged_ms: int = 0
@@ -137,7 +137,7 @@ class _Scope:
 
 
 @dataclass(frozen=True, slots=True)
-class AttentionWatch:
+class FindingsWatch:
     """Runs the profile queries that produce findings."""
 
     querier: Querier
@@ -150,8 +150,8 @@ class AttentionWatch:
     kinds: CallKinds
 
     def analyse(
-        self, tenant: str, release_label: str, state: AttentionState, last_push_ms: Mapping[str, int], now_ms: int
-    ) -> AttentionState:
+        self, tenant: str, release_label: str, state: FindingsState, last_push_ms: Mapping[str, int], now_ms: int
+    ) -> FindingsState:
         """Run the checks that are due, and return the new state. A check that fails keeps its earlier findings.
 
         Raises QueryRejectedError and UnavailableError if the services cannot be listed.
@@ -193,12 +193,12 @@ class AttentionWatch:
                 sender.releases.add(label_value(labels, release_label))
         return dict(found)
 
-    def _limits(self, scope: _Scope, state: AttentionState) -> AttentionState:
-        finding = judge_memory_limit(IncidentReader(self.querier), scope.tenant, scope.service, scope.now_ms)
+    def _limits(self, scope: _Scope, state: FindingsState) -> FindingsState:
+        finding = judge_memory_limit(ProcessStateReader(self.querier), scope.tenant, scope.service, scope.now_ms)
         others = [known for known in state.limits if known.subject != scope.service]
         return msgspec.structs.replace(state, limits=_continued(filter(None, (*others, finding)), state.limits))
 
-    def _rises(self, scope: _Scope, state: AttentionState) -> AttentionState:
+    def _rises(self, scope: _Scope, state: FindingsState) -> FindingsState:
         check = RiseCheck(
             self.querier, self.comparer, self.kinds, scope.tenant, scope.release_label, scope.service, scope.now_ms
         )
@@ -207,7 +207,7 @@ class AttentionWatch:
         }
         return msgspec.structs.replace(state, rises={service: own for service, own in rises.items() if own})
 
-    def _releases(self, scope: _Scope, state: AttentionState) -> AttentionState:
+    def _releases(self, scope: _Scope, state: FindingsState) -> FindingsState:
         tenant, label, now_ms = scope.tenant, scope.release_label, scope.now_ms
         known = {key: one for key, one in state.releases.items() if one.service == scope.service}
         judged, rollbacks = {}, tuple[Finding, ...]()
@@ -235,20 +235,20 @@ class AttentionWatch:
             rollbacks=(*(one for one in state.rollbacks if one not in listed), *replacing(rollbacks, known, listed)),
         )
 
-    def _stalls(self, scope: _Scope, state: AttentionState) -> AttentionState:
+    def _stalls(self, scope: _Scope, state: FindingsState) -> FindingsState:
         check = StallCheck(
             self.querier, scope.tenant, scope.release_label, scope.sender.cpu, scope.now_ms, scope.matchers
         )
         others = (one for one in state.stalls if one.subject != scope.service)
         return msgspec.structs.replace(state, stalls=_continued((*others, *check.findings()), state.stalls))
 
-    def _memory(self, scope: _Scope, state: AttentionState) -> AttentionState:
+    def _memory(self, scope: _Scope, state: FindingsState) -> FindingsState:
         check = MemoryCheck(self.querier, scope.tenant, scope.sender.cpu, scope.now_ms, scope.service)
         found = islice(filter(None, map(check.finding, scope.sender.memory)), 1)
         others = (one for one in state.hourly if (one.kind, one.subject) != (FindingKind.MEMORY, scope.service))
         return msgspec.structs.replace(state, hourly=_continued((*others, *found), state.hourly))
 
-    def _usage(self, scope: _Scope, state: AttentionState) -> AttentionState:
+    def _usage(self, scope: _Scope, state: FindingsState) -> FindingsState:
         hourly = HourlyProfiles(self.querier, self.history, scope.tenant, _last_hour(scope.now_ms))
         start_ms = hourly.until_ms - _RECENT_HOURS * MS_PER_HOUR
         types = whole(self.querier.profile_types((scope.tenant,), start_ms, scope.now_ms))
@@ -257,7 +257,7 @@ class AttentionWatch:
         return msgspec.structs.replace(state, hourly=_continued((*found, *others), state.hourly))
 
 
-def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: AttentionState) -> set[str]:
+def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: FindingsState) -> set[str]:
     """Return the services that could get a finding of this kind, or that have one that may have to be removed."""
     match kind:
         case CheckKind.LIMITS:

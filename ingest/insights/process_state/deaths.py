@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from ingest.insights.process_state.reader import IncidentReader, event_id, only, upload_at
+from ingest.insights.process_state.reader import ProcessStateReader, event_id, only, upload_at
 from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
-from ingest.profiles.incidents import (
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.process_state import (
     BYTES_PER_KIB,
     CGROUP_LIMIT,
     DEATHS,
@@ -22,7 +23,6 @@ from ingest.profiles.incidents import (
     LAST_STACKS,
     RESIDENT,
 )
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import LABEL_PROCESS
 from ingest.profiles.stacks.call_sites import CallSite, call_sites
 from ingest.profiles.stacks.columns import Labels
@@ -83,7 +83,7 @@ class DeathReport:
     memory: LastMemory
 
 
-def read_deaths(reader: IncidentReader, sel: Selection) -> list[Death]:
+def read_deaths(reader: ProcessStateReader, sel: Selection) -> list[Death]:
     """Return the deaths in a selection, newest first."""
     names = reader.process_labels(sel)
     [rows] = reader.rows(sel, (DEATHS,), {*names, *HANDLER_LABELS})
@@ -91,13 +91,13 @@ def read_deaths(reader: IncidentReader, sel: Selection) -> list[Death]:
     return sorted(deaths, key=lambda death: (-death.time_ms, death.process))
 
 
-def read_last_stack(reader: IncidentReader, sel: Selection, death: Death) -> CodeStack:
+def read_last_stack(reader: ProcessStateReader, sel: Selection, death: Death) -> CodeStack:
     """Return the stack of the thread that crashed, or else of the oldest running call, or else of the main thread."""
     stacks = reader.stacks(upload_at(sel, death.process, death.time_ms), DEATHS)
     return stacks[0].stack if stacks else CodeStack()
 
 
-def read_death_report(reader: IncidentReader, sel: Selection, death: Death) -> DeathReport:
+def read_death_report(reader: ProcessStateReader, sel: Selection, death: Death) -> DeathReport:
     """Return the last stacks, the running calls and the last memory snapshot of a process."""
     last = upload_at(replace(sel, matchers=()), death.process, death.time_ms)
     calls: Counter[Handler] = Counter()
@@ -120,7 +120,7 @@ def read_death_report(reader: IncidentReader, sel: Selection, death: Death) -> D
     )
 
 
-def read_last_memory(reader: IncidentReader, sel: Selection, death: Death) -> LastMemory:
+def read_last_memory(reader: ProcessStateReader, sel: Selection, death: Death) -> LastMemory:
     """Return the memory of a process shortly before its death."""
     sel = replace(sel, matchers=())
     before = replace(upload_at(sel, death.process, death.time_ms), start_ms=death.time_ms - MAX_SNAPSHOT_AGE_MS)
@@ -142,7 +142,7 @@ def read_last_memory(reader: IncidentReader, sel: Selection, death: Death) -> La
     )
 
 
-def _interrupted_calls(reader: IncidentReader, last: Selection, handler: Handler) -> Iterator[InterruptedCalls]:
+def _interrupted_calls(reader: ProcessStateReader, last: Selection, handler: Handler) -> Iterator[InterruptedCalls]:
     own = replace(last, matchers=(*last.matchers, *handler.exact_matchers))
     ages_ns = {counted.stack: counted.value for counted in reader.stacks(own, LAST_CALL_AGE)}
     for counted in reader.stacks(own, LAST_CALLS):

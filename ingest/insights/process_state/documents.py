@@ -6,7 +6,7 @@ from typing import Any
 
 from ingest.insights.process_state.deaths import DeathReport, read_death_report, read_deaths
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.running import RunningCalls, read_running, with_lines
 from ingest.insights.process_state.runs import ScriptRun, read_runs
 from ingest.insights.process_state.stacks import CodeStack
@@ -20,7 +20,7 @@ from ingest.querier.types import Selection
 Document = dict[str, Any]
 
 
-def running_document(reader: IncidentReader, history: DurationHistory, sel: Selection, limit: int) -> Document:
+def running_document(reader: ProcessStateReader, history: DurationHistory, sel: Selection, limit: int) -> Document:
     """Describe the calls that were running at the end of the selection, for at most ``limit`` handlers."""
     running = read_running(reader, history, sel)
     return {
@@ -31,13 +31,13 @@ def running_document(reader: IncidentReader, history: DurationHistory, sel: Sele
     }
 
 
-def deaths_document(reader: IncidentReader, sel: Selection, limit: int) -> Document:
+def deaths_document(reader: ProcessStateReader, sel: Selection, limit: int) -> Document:
     """Count the deaths in the selection, and describe the latest ``limit``."""
     deaths = read_deaths(reader, sel)
     return {"count": len(deaths), "deaths": [_death(read_death_report(reader, sel, death)) for death in deaths[:limit]]}
 
 
-def runs_document(reader: IncidentReader, sel: Selection, limit: int) -> Document:
+def runs_document(reader: ProcessStateReader, sel: Selection, limit: int) -> Document:
     """Count the runs that ended in the selection, and describe the latest ``limit``."""
     runs = read_runs(reader, sel)
     return {"count": len(runs), "failed": sum(bool(run.failure) for run in runs), "runs": [*map(_run, runs[:limit])]}

@@ -10,16 +10,16 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.snapshots import RunningGroup
 from ingest.insights.process_state.stuck import StuckLimit, stuck_limit, without_ended
 from ingest.insights.process_state.thresholds import HISTORY_DAYS, MIN_STUCK_SECONDS, RECENT_PERIOD_MINUTES
 from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, FAILURES
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.profiles.durations import DurationHistogram
-from ingest.profiles.incidents import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.totals import Totals
@@ -46,7 +46,9 @@ class DurationHistory:
         self._days: OrderedDict[tuple[tuple[str, ...], _Key, int], _Periods] = OrderedDict()
         self._lock = threading.Lock()
 
-    def limits(self, reader: IncidentReader, tenants: tuple[str, ...], groups: Iterable[RunningGroup]) -> StuckLimits:
+    def limits(
+        self, reader: ProcessStateReader, tenants: tuple[str, ...], groups: Iterable[RunningGroup]
+    ) -> StuckLimits:
         """Return a function that judges each of ``groups``, by the calls of all releases and hosts until its time.
 
         No query runs unless a call is old enough to be stuck.
@@ -72,7 +74,7 @@ class DurationHistory:
         return limit_of
 
     def _earlier_days(
-        self, reader: IncidentReader, tenants: tuple[str, ...], keys: Collection[_Key], end_ms: int
+        self, reader: ProcessStateReader, tenants: tuple[str, ...], keys: Collection[_Key], end_ms: int
     ) -> dict[_Key, _Periods]:
         with self._lock:
             days = {key: self._days[tenants, key, end_ms] for key in keys if (tenants, key, end_ms) in self._days}
@@ -93,7 +95,7 @@ def _may_be_stuck(group: RunningGroup) -> bool:
     return group.age_seconds >= MIN_STUCK_SECONDS and not group.is_stream and group.handler is not None
 
 
-def _read(reader: IncidentReader, sel: Selection, keys: Collection[_Key], step_ms: int) -> dict[_Key, _Periods]:
+def _read(reader: ProcessStateReader, sel: Selection, keys: Collection[_Key], step_ms: int) -> dict[_Key, _Periods]:
     """Return the durations of the calls that ended by themselves, for at least the handlers in ``keys``."""
     names: dict[tuple[str, str], set[str]] = defaultdict(set)
     for service, handler in keys:

@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.process_state.reader import IncidentReader
-from ingest.profiles.incidents import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.step_series import StepSeries
@@ -43,7 +43,7 @@ class CgroupMemory:
         return float(self.usage.values[-1]) / self.limit
 
 
-def read_peak(reader: IncidentReader, sel: Selection, kind: ProfileType) -> MemoryPeak | None:
+def read_peak(reader: ProcessStateReader, sel: Selection, kind: ProfileType) -> MemoryPeak | None:
     """Return the maximum of a gauge over the range and over the processes, or None if it has no profile."""
     # A point covers the step that ends at it, and its exemplar is its largest profile.
     point = replace(sel, profile_type=kind, adds_up=True, start_ms=sel.end_ms)
@@ -55,7 +55,7 @@ def read_peak(reader: IncidentReader, sel: Selection, kind: ProfileType) -> Memo
     return MemoryPeak(largest.value, largest.time_ms, tuple(pair for pair in largest.labels if pair[0][:2] != "__"))
 
 
-def read_cgroups(reader: IncidentReader, sel: Selection, step_ms: int) -> list[CgroupMemory]:
+def read_cgroups(reader: ProcessStateReader, sel: Selection, step_ms: int) -> list[CgroupMemory]:
     """Return the cgroups that have a limit, the fullest first. A point is the mean of the step that ends at it."""
     names = tuple(sorted(reader.process_labels(sel)))
     points = replace(sel, adds_up=True, start_ms=min(sel.end_ms, sel.start_ms + step_ms - 1))

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader, only
+from ingest.insights.process_state.reader import ProcessStateReader, only
 from ingest.insights.process_state.snapshots import read_snapshots
-from ingest.profiles.incidents import DEATHS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.profiles.process_state import DEATHS
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.call_metrics import PROCESS_DEATHS, RUNNING, SERIES_LABELS, STUCK, WINDOW_MS
 from ingest.querier.types import Selection
@@ -26,10 +26,10 @@ _Point = tuple[str, Labels, int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class IncidentMetrics:
-    """Implements :class:`~ingest.querier.call_metrics.IncidentSeries`."""
+class ProcessStateMetrics:
+    """Implements :class:`~ingest.querier.call_metrics.ProcessStateSeries`."""
 
-    reader: IncidentReader
+    reader: ProcessStateReader
     history: DurationHistory
 
     def series(self, names: Collection[str], sel: Selection, step_ms: int) -> dict[Labels, dict[int, float]]:

@@ -8,10 +8,10 @@ from typing import NamedTuple, Protocol, TypeVar
 
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.process_state.stacks import CountedStack, counted_stacks
-from ingest.profiles.incidents import RESIDENT
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, fingerprint
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import RESIDENT
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
@@ -38,7 +38,7 @@ class TotalRow(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class IncidentReader:
+class ProcessStateReader:
     """A querier for single uploads. Every query may raise QueryRejectedError and UnavailableError."""
 
     querier: Querier

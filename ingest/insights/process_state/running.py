@@ -9,13 +9,13 @@ from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader, upload_at
+from ingest.insights.process_state.reader import ProcessStateReader, upload_at
 from ingest.insights.process_state.snapshots import RunningGroup, read_snapshots
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.stuck import StuckLimit
 from ingest.profiles.calls import LABEL_CALL_KIND, Handler
-from ingest.profiles.incidents import RUNNING_CALLS, age_seconds
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import RUNNING_CALLS, age_seconds
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
@@ -63,7 +63,7 @@ class RunningCalls:
         return self.oldest.time_ms - self.oldest.age_seconds * MS_PER_SECOND
 
 
-def read_running(reader: IncidentReader, history: DurationHistory, sel: Selection) -> list[RunningCalls]:
+def read_running(reader: ProcessStateReader, history: DurationHistory, sel: Selection) -> list[RunningCalls]:
     """Return the calls that were running at the end of a selection, without lines. Stuck calls are first."""
     [snapshot] = read_snapshots(reader, sel, [sel.end_ms])
     limit_of = history.limits(reader, sel.tenants, snapshot)
@@ -83,7 +83,7 @@ def _count_stuck(groups: Iterable[RunningGroup], limits: Iterable[StuckLimit]) -
 
 
 def with_lines(
-    reader: IncidentReader,
+    reader: ProcessStateReader,
     sel: Selection,
     running: Sequence[RunningCalls],
     min_age_seconds: int = 0,

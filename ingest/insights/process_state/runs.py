@@ -9,13 +9,13 @@ from typing import Final
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.process_state.reader import IncidentReader, event_id, upload_at
+from ingest.insights.process_state.reader import ProcessStateReader, event_id, upload_at
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.call_types import FAILURES
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_TASK
-from ingest.profiles.incidents import ENDED_PREFIX, RUN_CPU, RUN_DURATION, RUN_PEAK, RUN_QUERIES, RUNS
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import ENDED_PREFIX, RUN_CPU, RUN_DURATION, RUN_PEAK, RUN_QUERIES, RUNS
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, NS_PER_MS
@@ -69,7 +69,7 @@ class ScriptRun:
         return upload_at(replace(sel, matchers=()), self.labels, self.end_ms, (_OF_RUNS,))
 
 
-def read_runs(reader: IncidentReader, sel: Selection) -> list[ScriptRun]:
+def read_runs(reader: ProcessStateReader, sel: Selection) -> list[ScriptRun]:
     """Return the runs that ended in a selection, newest first."""
     sel = replace(sel, matchers=(*sel.matchers, _OF_RUNS))
     names = reader.value(reader.querier.label_names(reader.bounded(replace(sel, profile_type=RUNS))))
@@ -88,7 +88,7 @@ def read_runs(reader: IncidentReader, sel: Selection) -> list[ScriptRun]:
 
 
 def previous_run(
-    reader: IncidentReader, sel: Selection, run: ScriptRun, known: Sequence[ScriptRun]
+    reader: ProcessStateReader, sel: Selection, run: ScriptRun, known: Sequence[ScriptRun]
 ) -> ScriptRun | None:
     """Return the run of the same script before ``run``. ``known`` has the selection's runs; it may be older."""
     earlier = [other for other in known if other.script == run.script and other.end_ms < run.end_ms]
@@ -102,7 +102,7 @@ def previous_run(
     return next(iter(earlier), None)
 
 
-def read_failure_stack(reader: IncidentReader, sel: Selection, run: ScriptRun) -> CodeStack:
+def read_failure_stack(reader: ProcessStateReader, sel: Selection, run: ScriptRun) -> CodeStack:
     """Return the traceback or the last stack of a failed run."""
     stacks = reader.stacks(run.selection(sel), FAILURES) if run.failure else []
     return stacks[0].stack if stacks else CodeStack()

@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.process_state.reader import IncidentReader, only
+from ingest.insights.process_state.reader import ProcessStateReader, only
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_CALL_KIND, Handler, handler_of
-from ingest.profiles.incidents import RESIDENT, RUNNING_CALLS, age_seconds
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.process_state import RESIDENT, RUNNING_CALLS, age_seconds
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection
@@ -57,7 +57,7 @@ class RunningGroup(NamedTuple):
 
 
 def read_snapshots(
-    reader: IncidentReader, sel: Selection, times_ms: Sequence[int], more_labels: Iterable[str] = ()
+    reader: ProcessStateReader, sel: Selection, times_ms: Sequence[int], more_labels: Iterable[str] = ()
 ) -> list[list[RunningGroup]]:
     """Return the calls that were running at each of ``times_ms``, which is ascending. The selection's range is ignored.
 

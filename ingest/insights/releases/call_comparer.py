@@ -15,7 +15,7 @@ from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.calls.totals import CallTotals
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_runs
 from ingest.insights.releases.analysis.attribution import with_growth
 from ingest.insights.releases.analysis.call_changes import CallComparison
@@ -47,9 +47,9 @@ from ingest.profiles.calls import (
 )
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.incidents import is_killed
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import is_killed
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.thread_states import StateTimes, state_times
@@ -256,7 +256,7 @@ class CallComparer:
 def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
     """Read the runs that ended in a selection."""
     summaries = defaultdict(list)
-    for run in read_runs(IncidentReader(querier, log.value), sel):
+    for run in read_runs(ProcessStateReader(querier, log.value), sel):
         summaries[Handler(LABEL_TASK, run.script)].append(run.summary)
     return summaries
 

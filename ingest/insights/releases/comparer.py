@@ -21,7 +21,7 @@ from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.releases.packages import read_upgrades, with_upgrades
-from ingest.profiles.incidents import RUNS
+from ingest.profiles.process_state import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier

@@ -9,7 +9,7 @@ from typing import Any, Final
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import previous_run, read_runs
 from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.insights.releases.packages import read_upgrades
@@ -100,7 +100,7 @@ def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Do
 
     Raises QueryRejectedError if a run did not end in the range.
     """
-    reader, sel = IncidentReader(compared.reader.querier, compared.reader.log.value), compared.whole
+    reader, sel = ProcessStateReader(compared.reader.querier, compared.reader.log.value), compared.whole
     runs = {run.id: run for run in read_runs(reader, sel)}
     for wanted in filter(None, (run_id, baseline_id)):
         if wanted not in runs:

@@ -1,9 +1,9 @@
 """The folder of a backup.
 
-| path | holds | | --- | --- | | ``backup.json`` | see :mod:`ingest.maintenance.backup.manifest` | |
-``generations/<number>/`` | see :mod:`ingest.maintenance.backup.generations` | | ``bucket/``, ``retired/`` | see
-:mod:`ingest.maintenance.backup.objects` | | the database, ``secret_key``, ``admin_token``, ``settings.env`` | copies of
-the last generation's files |
+- ``backup.json``: see :mod:`.manifest`
+- ``generations/<number>/``: see :mod:`.generations`
+- ``bucket/``, ``retired/``: see :mod:`.objects`
+- the database, ``secret_key``, ``admin_token``, ``settings.env``: copies of the last generation's files
 
 The top-level copies give the folder the layout of a data directory. Earlier versions, which had no generations, wrote
 only that layout.

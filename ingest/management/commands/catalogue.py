@@ -14,7 +14,7 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord
-from ingest.operations.identity import IncidentError
+from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
 from ingest.wiring import installation
 
@@ -49,7 +49,7 @@ class Command(BaseCommand):
         try:
             installation.require_own_bucket(blocks_bucket())
             was_there = (put_back if is_put_back else quarantine)(upload_bucket(), block)
-        except (IncidentError, StorageError, DatabaseError) as error:
+        except (MismatchError, StorageError, DatabaseError) as error:
             raise CommandError(f"{block} was not changed: {error}") from error
         if not was_there:
             raise CommandError(f"There is no block {block}{' that was set aside' if is_put_back else ''}.")
@@ -82,7 +82,7 @@ class Command(BaseCommand):
             done = installation.rebuild_from_bucket(
                 blocks_bucket(), lambda keys: tqdm(keys, unit="block", disable=None)
             )
-        except IncidentError as error:
+        except MismatchError as error:
             raise CommandError(f"The catalogue was not changed. {error}") from error
         except StorageError as error:
             raise CommandError(f"Cannot read the bucket; no block was removed from the catalogue: {error}") from error

@@ -11,7 +11,7 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
-from ingest.operations.identity import IncidentError
+from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
 from ingest.wiring.compaction import carry_out_all
@@ -40,7 +40,7 @@ class Command(BaseCommand):
                 case "retry":
                     count = OrmCompaction().retry(options["job"])
                     self.stdout.write(f"{counted(count, 'job')} will be planned again")
-        except (CompactionDatabaseError, IncidentError, StorageError, DatabaseError) as error:
+        except (CompactionDatabaseError, MismatchError, StorageError, DatabaseError) as error:
             raise CommandError(str(error)) from error
 
     def _status(self) -> None:

@@ -1,4 +1,4 @@
-"""``phlareweb installation``: show whether the database and the bucket belong together, and resolve an incident."""
+"""``phlareweb installation``: show whether the database and the bucket belong together, and resolve a mismatch."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
-from ingest.operations.identity import Incident, Pairing
+from ingest.operations.identity import Mismatch, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, format_duration
@@ -45,7 +45,7 @@ class Command(BaseCommand):
         """Run the action."""
         try:
             pairing = read_pairing(blocks_bucket())
-            differences = retention_differences(blocks_bucket()) if pairing.incident else []
+            differences = retention_differences(blocks_bucket()) if pairing.mismatch else []
             if options["action"] == "status":
                 self._status(pairing, differences)
             else:
@@ -59,20 +59,20 @@ class Command(BaseCommand):
         self.stdout.write(
             f"bucket {stored.bucket_id}, paired with database {stored.database_id}" if stored else "bucket (no id)"
         )
-        if pairing.incident is not None:
-            raise CommandError(f"{pairing.incident.message} {pairing.incident.advice}{_commands(differences)}")
+        if pairing.mismatch is not None:
+            raise CommandError(f"{pairing.mismatch.message} {pairing.mismatch.advice}{_commands(differences)}")
         if pairing.is_behind:
             self.stdout.write("The database is an older copy. A worker will bring it up to date from the bucket.")
         else:
-            self.stdout.write("There is no incident.")
+            self.stdout.write("There is no mismatch.")
 
     def _accept(self, pairing: Pairing, differences: Sequence[RetentionDifference], force: bool) -> None:
-        if pairing.incident is None:
-            self.stdout.write("There is no incident.")
+        if pairing.mismatch is None:
+            self.stdout.write("There is no mismatch.")
             return
-        if pairing.incident is Incident.WRONG_BUCKET and not force:
+        if pairing.mismatch is Mismatch.WRONG_BUCKET and not force:
             raise CommandError(
-                f"{pairing.incident.message} {pairing.incident.advice} To take over the bucket, add --force."
+                f"{pairing.mismatch.message} {pairing.mismatch.advice} To take over the bucket, add --force."
             )
         if differences and not force:
             raise CommandError(

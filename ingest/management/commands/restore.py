@@ -89,9 +89,9 @@ class Command(BaseCommand):
 
     def _finish(self, only_database: bool) -> None:
         call_command("migrate", interactive=False, verbosity=0)
-        incident = finish_restore(only_database).incident
-        if incident is not None:
-            self.stderr.write(f"{incident.message} {incident.advice}")
+        mismatch = finish_restore(only_database).mismatch
+        if mismatch is not None:
+            self.stderr.write(f"{mismatch.message} {mismatch.advice}")
         if not only_database:
             with suppress(SystemExit):  # leftovers from the original bucket are reported, but do not fail the restore
                 call_command("verify", "--quick", stdout=self.stdout, stderr=self.stderr)

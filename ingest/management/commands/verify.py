@@ -11,7 +11,7 @@ from django.db import DatabaseError
 from ingest.cli.output import json_text, printable
 from ingest.maintenance.retention.service import RetentionDatabaseError
 from ingest.maintenance.verification.findings import BlockProblem, BlockProblemKind
-from ingest.operations.identity import IncidentError
+from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, quantity
 from ingest.wiring.verification import get_verifier, report_damage
@@ -48,7 +48,7 @@ class Command(BaseCommand):
                     self.stdout.write(
                         f"{finding.kind}  {printable(finding.folder)}: {printable(finding.detail)}. {finding.advice}"
                     )
-        except (IncidentError, StorageError, RetentionDatabaseError, DatabaseError) as error:
+        except (MismatchError, StorageError, RetentionDatabaseError, DatabaseError) as error:
             raise CommandError(
                 f"The verification could not be completed: {printable(str(error))}", returncode=_NOT_DONE
             ) from error

@@ -98,10 +98,10 @@ class Command(migrate.Command):
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)
             installation.recover_database()
-        incident = installation.recover_if_behind().incident
+        mismatch = installation.recover_if_behind().mismatch
         self.stdout.write("The catalogue and the deletions were recovered from the bucket.")
-        if incident is not None:
-            self.stderr.write(f"{incident.message} {incident.advice}")
+        if mismatch is not None:
+            self.stderr.write(f"{mismatch.message} {mismatch.advice}")
 
 
 def _has_format_table() -> bool:

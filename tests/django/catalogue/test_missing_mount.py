@@ -10,7 +10,7 @@ from django.db import connection
 
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.operations.identity import Incident
+from ingest.operations.identity import Mismatch
 from ingest.wiring import installation
 from ingest.wiring.catalogue import StorageMaintenance
 
@@ -34,7 +34,7 @@ def test_a_volume_that_is_lost_after_its_identity_was_read(settings: Any, tmp_pa
     with connection.execute_wrapper(unmount):
         result = operation(maintenance)
 
-    assert read_pairing(blocks_bucket()).incident is Incident.BUCKET_MISSING
+    assert read_pairing(blocks_bucket()).mismatch is Mismatch.BUCKET_MISSING
     assert not list(mount_point.iterdir())
     assert not result
     assert not maintenance.prepare_retention()

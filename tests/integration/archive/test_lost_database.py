@@ -20,13 +20,13 @@ def run(data_dir: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return manage(arguments, {**clean_environment(), "PHLARE_DATA_DIR": str(data_dir)})
 
 
-def test_a_new_database_on_a_bucket_without_identity_finds_its_blocks_and_is_an_incident(tmp_path: Path) -> None:
+def test_a_new_database_on_a_bucket_without_identity_finds_its_blocks_and_is_a_mismatch(tmp_path: Path) -> None:
     upload(tmp_path / "bucket" / "team-a", map(profile, range(3)), 1, replicas=2)
     assert "Retention, compaction and backups are paused" in run(tmp_path, "migrate").stderr
     assert run(tmp_path, "catalogue", "list").stdout.endswith("2 blocks\n")
 
 
-def test_an_upgraded_database_is_paired_with_its_bucket_without_an_incident(tmp_path: Path) -> None:
+def test_an_upgraded_database_is_paired_with_its_bucket_without_a_mismatch(tmp_path: Path) -> None:
     assert run(tmp_path, "migrate", "--skip-checks").returncode == 0
     upload(tmp_path / "bucket" / "team-a", map(profile, range(3)), 1, replicas=2)
     assert run(tmp_path, "catalogue", "rebuild").returncode == 0

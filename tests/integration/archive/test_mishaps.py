@@ -107,7 +107,7 @@ class Site:
         return f"team-a/01K{100:023d}"
 
     def assert_has_everything(self, bucket: Path | str) -> None:
-        assert "There is no incident" in self.run("installation", "status")
+        assert "There is no mismatch" in self.run("installation", "status")
         assert self.sql("SELECT name FROM ingest_tenant WHERE compactor_blocks_retention_period IS NOT NULL") == [
             ("team-a",)
         ]

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ingest.profiles import call_types, incidents
+from ingest.profiles import call_types, process_state
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
 from tests.support.findings.tenant import Tenant
@@ -66,17 +66,17 @@ class SimulatedProcess:
         for first in range(start, end, self.interval):
             last = min(first + self.interval, end)
             self.send(call_types.CPU_TIME, first, (SERVER,), 10**8)
-            self.send(incidents.RESIDENT, last, (added("[anonymous memory]"),), 100 * MIB)
+            self.send(process_state.RESIDENT, last, (added("[anonymous memory]"),), 100 * MIB)
             for call in served:
                 if first < call.start + call.seconds <= last:
                     self.count(first, call)
                 elif call.start <= last < call.start + call.seconds:
                     self._snapshot(first, last, call, ending if last == end else "")
-        if incidents.is_killed(incidents.ENDED_PREFIX + ending) and ending:
+        if process_state.is_killed(process_state.ENDED_PREFIX + ending) and ending:
             oldest = min(
                 (call for call in served if call.start + call.seconds > end), default=Call(0, 0, (), (SERVER,))
             )
-            for kind in (incidents.DEATHS, incidents.LAST_STACKS):
+            for kind in (process_state.DEATHS, process_state.LAST_STACKS):
                 self.send(kind, end, (*oldest.stack, added(ending)), 1, oldest.labels)
         return self
 
@@ -86,7 +86,7 @@ class SimulatedProcess:
         bucket = added(f"<= {math.ceil(2 ** (math.ceil(8 * math.log2(duration_ns)) / 8))} ns")
         counters = [(call_types.CALLS, call_types.CALL_DURATION, (added("call"),))]
         counters += [(call_types.BUCKET_CALLS, call_types.BUCKET_DURATION, (bucket,))]
-        counters += [(call_types.FAILURES, incidents.FAILURE_DURATION, (*call.stack, added(call.failure)))] * bool(
+        counters += [(call_types.FAILURES, process_state.FAILURE_DURATION, (*call.stack, added(call.failure)))] * bool(
             call.failure
         )
         for number, duration, stack in counters:
@@ -116,8 +116,12 @@ class SimulatedProcess:
                 stack = (*computing, (name, "/app/job.py", 1))
                 self.send(call_types.CPU_TIME, start + number * self.interval, stack, own_seconds * 1e9 / uploads)
         self.count(end, Call(start, seconds, labels, waiting, error))
-        figures = {incidents.RUNS: 1, incidents.RUN_DURATION: seconds * 1e9, incidents.RUN_CPU: cpu_seconds * 1e9}
-        for kind, value in (figures | {incidents.RUN_PEAK: 50 * MIB}).items():
+        figures = {
+            process_state.RUNS: 1,
+            process_state.RUN_DURATION: seconds * 1e9,
+            process_state.RUN_CPU: cpu_seconds * 1e9,
+        }
+        for kind, value in (figures | {process_state.RUN_PEAK: 50 * MIB}).items():
             self.send(kind, end, (added(f"exit status {int(bool(error))}"),), value, labels)
         self.send(call_types.BACKLOG_CPU, end, computing, cpu_seconds * 1e9, labels)
         self.send(call_types.BACKLOG_WALL, end, computing, cpu_seconds * 1e9, labels)
@@ -125,19 +129,23 @@ class SimulatedProcess:
         return self
 
     def report_cgroup(self, at: float, usage_mib: float, limit_mib: int) -> None:
-        self.send(incidents.CGROUP_USAGE, at, (added("[cgroup]"),), 1024 * usage_mib)
-        self.send(incidents.CGROUP_LIMIT, at, (added("[cgroup]"),), 1024 * limit_mib)
+        self.send(process_state.CGROUP_USAGE, at, (added("[cgroup]"),), 1024 * usage_mib)
+        self.send(process_state.CGROUP_LIMIT, at, (added("[cgroup]"),), 1024 * limit_mib)
 
     def _snapshot(self, first: int, last: int, call: Call, ending: str) -> None:
         age = last - call.start
         if ending:
-            self.count(first, call._replace(seconds=max(age, 0.001), failure=incidents.ENDED_PREFIX + ending))
-            self.send(incidents.LAST_CALLS, last, (*call.stack, added(ending)), 1, call.labels)
-            self.send(incidents.LAST_CALL_AGE, last, (*call.stack, added(ending)), age * 1e9, call.labels)
+            self.count(first, call._replace(seconds=max(age, 0.001), failure=process_state.ENDED_PREFIX + ending))
+            self.send(process_state.LAST_CALLS, last, (*call.stack, added(ending)), 1, call.labels)
+            self.send(process_state.LAST_CALL_AGE, last, (*call.stack, added(ending)), age * 1e9, call.labels)
         else:
             unit = 10 ** max(0, len(str(int(age))) - 2)
             self.send(
-                incidents.RUNNING_CALLS, last, (*call.stack, added(f">= {int(age) // unit * unit} s")), 1, call.labels
+                process_state.RUNNING_CALLS,
+                last,
+                (*call.stack, added(f">= {int(age) // unit * unit} s")),
+                1,
+                call.labels,
             )
 
     def pushes(self) -> Iterator[tuple[Labels, bytes]]:

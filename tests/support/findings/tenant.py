@@ -9,7 +9,7 @@ from typing import cast
 
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.findings import Finding
-from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.findings.watch import FindingsState, FindingsWatch
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import SampleType
@@ -68,10 +68,10 @@ class Tenant:
         """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""
         querier = self.querier()
         history = cast("History", HourlySums(querier))
-        watch = AttentionWatch(
+        watch = FindingsWatch(
             querier, querier, history, Releases(querier, history), lambda *_: None, lambda: 0.0, 0, CallKinds("")
         )
-        state = watch.analyse(TENANT, "version", AttentionState(), {}, NOW_MS - minutes_ago * MINUTE_MS)
+        state = watch.analyse(TENANT, "version", FindingsState(), {}, NOW_MS - minutes_ago * MINUTE_MS)
         assert not state.failed
         return state.findings
 

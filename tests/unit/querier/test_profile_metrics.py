@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import pytest
 
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.metrics import IncidentMetrics
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.metrics import ProcessStateMetrics
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Evaluator, Range
@@ -65,8 +65,8 @@ def evaluate_query(
 ) -> dict[tuple, list[float]]:
     limits = Limits(max_query_lookback_ns=0, max_query_length_ns=0)
     querier = sources.querier(limits)
-    incidents = IncidentMetrics(IncidentReader(querier), DurationHistory())
-    found = Evaluator(ProfileMetrics(querier, Hours(*missing), (TENANT,), incidents), when).evaluate(parse(query))
+    process_state = ProcessStateMetrics(ProcessStateReader(querier), DurationHistory())
+    found = Evaluator(ProfileMetrics(querier, Hours(*missing), (TENANT,), process_state), when).evaluate(parse(query))
     return dict(zip(found.labels, found.values.tolist(), strict=True))
 
 
@@ -155,7 +155,9 @@ def test_function_metric_requires_a_function(sources: MemorySources) -> None:
 
 def test_labels_of_matching_series_are_listed(sources: MemorySources) -> None:
     querier = sources.querier()
-    metrics = ProfileMetrics(querier, Hours(), (TENANT,), IncidentMetrics(IncidentReader(querier), DurationHistory()))
+    metrics = ProfileMetrics(
+        querier, Hours(), (TENANT,), ProcessStateMetrics(ProcessStateReader(querier), DurationHistory())
+    )
     found = metrics.label_sets([[]], END_MS - MS_PER_HOUR, END_MS)
     assert {dict(one).get("pod") for one in found} == {"a", "b", None}
     assert {dict(one)["__name__"] for one in found} == {"profile_value"}

@@ -9,10 +9,10 @@ import pytest
 from ingest.alerting.rules.evaluation import States, evaluate
 from ingest.alerting.rules.groups import Group, Rule
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.metrics import IncidentMetrics
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.metrics import ProcessStateMetrics
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import WALL_TIME
-from ingest.profiles.incidents import RUNNING_CALLS
+from ingest.profiles.process_state import RUNNING_CALLS
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import ProfileMetrics
@@ -39,8 +39,8 @@ HUNG = [Call(start, START + 890 - start) for start in range(START + 120, START +
 
 
 def _query(querier: Querier, expr: str, when: Range) -> Value:
-    incidents = IncidentMetrics(IncidentReader(querier), DurationHistory())
-    return Evaluator(ProfileMetrics(querier, Hours(), (TENANT,), incidents), when).evaluate(parse(expr))
+    process_state = ProcessStateMetrics(ProcessStateReader(querier), DurationHistory())
+    return Evaluator(ProfileMetrics(querier, Hours(), (TENANT,), process_state), when).evaluate(parse(expr))
 
 
 def story(rule: Rule, process: SimulatedProcess, minutes: range = range(1, 15)) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.insights.findings.findings import FindingKind
 from ingest.insights.findings.memory_limit import judge_memory_limit
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.tenant import Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -27,7 +27,7 @@ def running_for(minutes: int, usage_mib: Callable[[float], float]) -> Tenant:
 
 
 def warned_at(minutes: int, usage_mib: Callable[[float], float]) -> list[int]:
-    reader, start_ms = IncidentReader(running_for(minutes, usage_mib).querier()), NOW_MS - 60_000 * minutes
+    reader, start_ms = ProcessStateReader(running_for(minutes, usage_mib).querier()), NOW_MS - 60_000 * minutes
     return [at for at in range(1, minutes + 1) if judge_memory_limit(reader, TENANT, "shop", start_ms + 60_000 * at)]
 
 

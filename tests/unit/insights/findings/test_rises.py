@@ -12,7 +12,7 @@ from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.change_points import duration_rise
 from ingest.insights.findings.findings import FindingKind
 from ingest.insights.findings.schedule import CheckRecord
-from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.findings.watch import FindingsState, FindingsWatch
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.limits import DEFAULT_LIMITS
@@ -38,9 +38,9 @@ def run(traffic, first_minute, end_minute, views, **labels):
 
 def states(traffic, *minutes):
     """Yield the state after a check at each of the minutes. It is stored and loaded in between."""
-    (querier, calls), state = traffic.stored(), AttentionState()
+    (querier, calls), state = traffic.stored(), FindingsState()
     kinds, releases = CallKinds(DEFAULT_LIMITS.health_check_routes), Releases(querier, None)
-    watch = AttentionWatch(
+    watch = FindingsWatch(
         querier, PerCallComparer(querier, calls), None, releases, lambda *_: None, lambda: 0, 0, kinds
     )
     for minute in minutes:
@@ -48,7 +48,7 @@ def states(traffic, *minutes):
         # The check of hourly usage needs roll-ups, and is not due.
         state = msgspec.structs.replace(state, checks={"usage": {"": CheckRecord(now_ms, 10**6)}})
         state = watch.analyse(TENANT, "version", state, {}, now_ms)
-        state = msgspec.msgpack.decode(msgspec.msgpack.encode(state), type=AttentionState)
+        state = msgspec.msgpack.decode(msgspec.msgpack.encode(state), type=FindingsState)
         yield state
 
 

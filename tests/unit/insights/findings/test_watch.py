@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.releases import waiting_releases
 from ingest.insights.findings.schedule import CheckKind, CheckRecord, due_services
-from ingest.insights.findings.watch import AttentionState, AttentionWatch
+from ingest.insights.findings.watch import FindingsState, FindingsWatch
 from ingest.insights.releases.detection import Releases
 from ingest.querier.types import QueryResult, SourceReport, UnavailableError
 from tests.support.findings.tenant import CPU, HourlySums, Tenant
@@ -29,7 +29,7 @@ TRIED_MS = 1000 * HOUR_MS + 30 * MINUTE_MS
 )
 def test_when_the_next_run_is_due(last_push_after: int, minutes: int, is_due: bool) -> None:
     last_push_ms, now_ms = (TRIED_MS + one * MINUTE_MS for one in (last_push_after, minutes))
-    assert AttentionState(judged_ms=TRIED_MS, tried_ms=TRIED_MS).is_due(last_push_ms, now_ms, MINUTE_MS) == is_due
+    assert FindingsState(judged_ms=TRIED_MS, tried_ms=TRIED_MS).is_due(last_push_ms, now_ms, MINUTE_MS) == is_due
 
 
 @pytest.mark.parametrize(("minutes", "due"), [(1, ["cheap"]), (19, ["cheap"]), (20, ["slow", "cheap"])])
@@ -59,9 +59,9 @@ def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minut
     for service in services:
         for ago in range(1, 40):
             tenant.add(CPU, ago, {"main": 1e9}, service_name=service, version="1" if ago > 15 else "2")
-    querier, state = tenant.querier(), AttentionState()
+    querier, state = tenant.querier(), FindingsState()
     history = HourlySums(querier)
-    watch = AttentionWatch(
+    watch = FindingsWatch(
         querier,
         comparer,
         history,

@@ -10,10 +10,10 @@ from msgspec import Meta
 from ingest.api.mcp.arguments import Caller, RangeArguments, complete, matchers_of, range_ms
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.insights.process_state.documents import deaths_document, running_document, runs_document
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.types import Selection
-from ingest.text.incident_lines import death_lines, run_lines, running_lines
+from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_duration_history
 
@@ -21,35 +21,35 @@ _MAX_LISTED, _MAX_DEATHS = 20, 3
 _LINE_CHARS: Final = 400
 
 
-class IncidentArguments(RangeArguments):
+class ProcessStateArguments(RangeArguments):
     """The arguments of these tools."""
 
     service: Annotated[str, Meta(description="Name of the service, optionally with labels. Default: all.")] = ""
 
 
-def running_calls(caller: Caller, args: IncidentArguments) -> TextBuilder:
+def running_calls(caller: Caller, args: ProcessStateArguments) -> TextBuilder:
     """Return the calls that are running at the end of the range."""
     sel = _selection(caller, args)
     return _text(caller, sel, "", running_lines(running_document(_reader(), get_duration_history(), sel, _MAX_LISTED)))
 
 
-def process_deaths(caller: Caller, args: IncidentArguments) -> TextBuilder:
+def process_deaths(caller: Caller, args: ProcessStateArguments) -> TextBuilder:
     """Return the latest deaths."""
     sel = _selection(caller, args)
     return _text(caller, sel, "deaths", death_lines(deaths_document(_reader(), sel, _MAX_DEATHS)))
 
 
-def script_runs(caller: Caller, args: IncidentArguments) -> TextBuilder:
+def script_runs(caller: Caller, args: ProcessStateArguments) -> TextBuilder:
     """Return the latest runs."""
     sel = _selection(caller, args)
     return _text(caller, sel, "runs", run_lines(runs_document(_reader(), sel, _MAX_LISTED)))
 
 
-def _reader() -> IncidentReader:
-    return IncidentReader(processes.get_querier(), complete)
+def _reader() -> ProcessStateReader:
+    return ProcessStateReader(processes.get_querier(), complete)
 
 
-def _selection(caller: Caller, args: IncidentArguments) -> Selection:
+def _selection(caller: Caller, args: ProcessStateArguments) -> Selection:
     return Selection(caller.tenants, matchers_of(args.service), None, *range_ms(args.start, args.until, caller.now_ns))
 
 

@@ -11,7 +11,7 @@ from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.stalls import read_stalls
 from ingest.profiles.call_types import STALL_TIME
 from ingest.profiles.calls import Handler
-from ingest.profiles.incidents import DEATHS, RUNNING_CALLS
+from ingest.profiles.process_state import DEATHS, RUNNING_CALLS
 from ingest.profiles.processes import process_title
 from ingest.text.service_lines import stall_sentences
 from ingest.text.units import elapsed
@@ -42,7 +42,7 @@ def running_panel(scope: ServiceScope, handler: Handler | None = None) -> dict[s
     """Return the calls of all releases that are running at the end of the range, or nothing if none is reported."""
     if RUNNING_CALLS not in scope.service.types.every or scope.service.has_stopped:
         return {}
-    reader, sel = scope.page.incidents, narrowed(scope.whole, *(handler.exact_matchers if handler else ()))
+    reader, sel = scope.page.process_state, narrowed(scope.whole, *(handler.exact_matchers if handler else ()))
     running = read_running(reader, get_duration_history(), sel)
     # Each snapshot takes a query, and a healthy service's page should stay quick.
     old = [calls for calls in running if calls.oldest.age_seconds >= _OLD_SECONDS and not calls.oldest.is_stream]
@@ -78,7 +78,7 @@ def _shown_age(seconds: int) -> str:
 
 def recent_deaths(scope: ServiceScope) -> dict[str, Any]:
     """Return the latest deaths in the range, or nothing if there are none."""
-    reader, sel = scope.page.incidents, scope.whole
+    reader, sel = scope.page.process_state, scope.whole
     deaths = read_deaths(reader, sel) if DEATHS in scope.service.types.every else []
     rows = [_death_row(scope, death, read_last_stack(reader, sel, death)) for death in deaths[:_MAX_RECENT_DEATHS]]
     return {"count": len(deaths), "rows": rows, "has_lines": True, "address": scope.link(tab="deaths")} if rows else {}
@@ -86,11 +86,11 @@ def recent_deaths(scope: ServiceScope) -> dict[str, Any]:
 
 def deaths_tab(scope: ServiceScope) -> dict[str, Any]:
     """List the deaths, and show all that is known about the one in the URL, or else about the latest."""
-    deaths = read_deaths(scope.page.incidents, scope.whole)
+    deaths = read_deaths(scope.page.process_state, scope.whole)
     if not deaths:
         return {}
     chosen = next((death for death in deaths if death.id == scope.page.given.get("death")), deaths[0])
-    report = read_death_report(scope.page.incidents, scope.whole, chosen)
+    report = read_death_report(scope.page.process_state, scope.whole, chosen)
     rows = [_death_row(scope, death) | {"is_chosen": death is chosen} for death in deaths[:_MAX_DEATHS]]
     return {
         "deaths": {"count": len(deaths), "rows": rows},

@@ -15,9 +15,9 @@ import pytest
 
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
-from ingest.profiles.incidents import HEAP_PEAK, LAST_STACKS
+from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.text.incident_lines import death_lines, run_lines, running_lines
+from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady

@@ -25,7 +25,7 @@ from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
-from ingest.wiring.findings import dismiss, get_attention, take_back
+from ingest.wiring.findings import dismiss, get_findings, take_back
 
 #: The label shown for each kind of finding.
 _NAMES: Final = {
@@ -74,7 +74,7 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
         return {}
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
-    found, now_ms = get_attention(tenant, person.name, may_silence=is_admin), _now_ms()
+    found, now_ms = get_findings(tenant, person.name, may_silence=is_admin), _now_ms()
     return {
         "findings": [_shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced],
         "silenced": [_shown(finding, tenant, now_ms) for finding in found.findings if finding.is_silenced],

@@ -1,6 +1,6 @@
 """The first page's false positives in quiet weeks, and how soon it reports injected problems.
 
-``python -m tests.bench.bench_attention`` has four weeks of 20 services, see :mod:`tests.support.findings.quiet_weeks`.
+``python -m tests.bench.bench_findings`` has four weeks of 20 services, see :mod:`tests.support.findings.quiet_weeks`.
 Each is deployed once a week; releases are pairs of :mod:`tests.bench.varying_load`, compared when the page compares
 them. Leaks are also looked for in :mod:`tests.support.findings.memory_scenarios`. No server takes part.
 """
@@ -38,7 +38,7 @@ CALLS_PER_MINUTE, RISE_WEEK_MINUTES = (2, 10, 60, 600), sized(7 * DAY_MINUTES, 2
 
 def figure(name: str, value: float, goal: str, **more: object) -> None:
     """Print one figure."""
-    print(json.dumps({"name": f"attention: {name}", "value": round(value, 2), "goal": goal, **more}), flush=True)
+    print(json.dumps({"name": f"findings: {name}", "value": round(value, 2), "goal": goal, **more}), flush=True)
 
 
 def false_sentences(services: Iterable[Service], says: Callable[[Service, int], bool]) -> float:

@@ -13,7 +13,7 @@ from rest_framework.request import Request
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.insights.process_state.documents import Document, deaths_document, running_document, runs_document
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.querier.query_log import QueryLog
 from ingest.querier.types import Selection
 from ingest.wiring import processes
@@ -26,13 +26,13 @@ def _optional(help_text: str) -> serializers.IntegerField:
     return serializers.IntegerField(allow_null=True, help_text=help_text)
 
 
-class IncidentsQuery(shapes.SelectorQuery):
+class ProcessStateQuery(shapes.SelectorQuery):
     """A range, a selector and the length of the list."""
 
     limit = serializers.IntegerField(default=20, min_value=1, max_value=1000, help_text="Maximum length of the list.")
 
 
-class DeathsQuery(IncidentsQuery):
+class DeathsQuery(ProcessStateQuery):
     """Each death takes several queries, so the list is short."""
 
     limit = serializers.IntegerField(default=3, min_value=1, max_value=20, help_text="Maximum length of the list.")
@@ -166,31 +166,31 @@ class ScriptRunsResponse(shapes.QueryResponse):
     runs = ScriptRunResponse(many=True, help_text="Newest first.")
 
 
-class _IncidentsView(ApiView):
+class _ProcessStateView(ApiView):
     takes_partial = False  # a missing upload would show calls that have ended, or hide a death
 
     def respond(
-        self, query: dict[str, Any], read: Callable[[IncidentReader, Selection, int], Document]
+        self, query: dict[str, Any], read: Callable[[ProcessStateReader, Selection, int], Document]
     ) -> HttpResponse:
         """Return the document that ``read`` builds for a validated query."""
         log, sel = QueryLog(), Selection(self.tenants(), query["matchers"], None, query["from"], query["until"])
-        document = read(IncidentReader(processes.get_querier(), log.value), sel, query["limit"])
+        document = read(ProcessStateReader(processes.get_querier(), log.value), sel, query["limit"])
         return self.result_response(log.result(None), **document)
 
 
-class RunningView(_IncidentsView):
+class RunningView(_ProcessStateView):
     """Running calls."""
 
-    @extend_schema(operation_id="running", parameters=[IncidentsQuery], responses={200: RunningResponse, **_ERRORS})
+    @extend_schema(operation_id="running", parameters=[ProcessStateQuery], responses={200: RunningResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the calls that are running at the end of the range, by route or task, with their ages and stacks."""
         return self.respond(
-            self.read_query(IncidentsQuery),
+            self.read_query(ProcessStateQuery),
             lambda reader, sel, limit: running_document(reader, get_duration_history(), sel, limit),
         )
 
 
-class DeathsView(_IncidentsView):
+class DeathsView(_ProcessStateView):
     """Deaths of processes."""
 
     @extend_schema(operation_id="deaths", parameters=[DeathsQuery], responses={200: DeathsResponse, **_ERRORS})
@@ -199,10 +199,10 @@ class DeathsView(_IncidentsView):
         return self.respond(self.read_query(DeathsQuery), deaths_document)
 
 
-class RunsView(_IncidentsView):
+class RunsView(_ProcessStateView):
     """Runs of scripts."""
 
-    @extend_schema(operation_id="runs", parameters=[IncidentsQuery], responses={200: ScriptRunsResponse, **_ERRORS})
+    @extend_schema(operation_id="runs", parameters=[ProcessStateQuery], responses={200: ScriptRunsResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the runs of programs that serve no calls, with their costs and outcomes."""
-        return self.respond(self.read_query(IncidentsQuery), runs_document)
+        return self.respond(self.read_query(ProcessStateQuery), runs_document)

@@ -12,13 +12,13 @@ from django.db.models import Max
 
 from ingest.adapters.db.database import database
 from ingest.insights.findings.findings import Dismissal, Finding
-from ingest.insights.findings.watch import AttentionState
+from ingest.insights.findings.watch import FindingsState
 from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 
 #: Dismissals older than this are deleted. By then the dismissed finding is no longer shown anyway.
 _RETENTION_MS: Final = 90 * 86_400_000
-_state = msgspec.msgpack.Decoder(AttentionState)
+_state = msgspec.msgpack.Decoder(FindingsState)
 
 
 def stored_since(since_ms: int) -> dict[str, int]:
@@ -28,17 +28,17 @@ def stored_since(since_ms: int) -> dict[str, int]:
         return {tenant: last_ns // 1_000_000 for tenant, last_ns in rows.annotate(Max("max_time_ns"))}
 
 
-def read_state(tenant: str) -> AttentionState:
+def read_state(tenant: str) -> FindingsState:
     """Return the result of the last check, or an empty state if no result is stored or its format is outdated."""
     with database(UnavailableError):
         row = AttentionRecord.objects.filter(tenant=tenant).first()
     try:
-        return AttentionState() if row is None else _state.decode(bytes(row.state))
+        return FindingsState() if row is None else _state.decode(bytes(row.state))
     except msgspec.MsgspecError:
-        return AttentionState()
+        return FindingsState()
 
 
-def write_state(tenant: str, state: AttentionState) -> None:
+def write_state(tenant: str, state: FindingsState) -> None:
     """Store the result of a check."""
     with database(UnavailableError):
         AttentionRecord.objects.update_or_create(tenant=tenant, defaults={"state": msgspec.msgpack.encode(state)})

@@ -11,15 +11,15 @@ from ingest.insights.findings.deaths import judge_deaths
 from ingest.insights.findings.findings import Finding, FindingKind
 from ingest.insights.findings.stuck_calls import judge_stuck_calls
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.time_units import MS_PER_SECOND
 
 #: The profiles of one upload go to different ingesters, so the newest upload may be incomplete.
 _SETTLED_MS: Final = 3 * MS_PER_SECOND
 
 
-def judge_incidents(
-    reader: IncidentReader, history: DurationHistory, tenant: str, known: Sequence[Finding], now_ms: int
+def judge_process_state(
+    reader: ProcessStateReader, history: DurationHistory, tenant: str, known: Sequence[Finding], now_ms: int
 ) -> tuple[Finding, ...]:
     """Return the findings that replace ``known``. Raises QueryRejectedError and UnavailableError."""
     deaths = [finding for finding in known if finding.kind is FindingKind.DEATH]

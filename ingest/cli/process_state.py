@@ -10,7 +10,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
-from ingest.text.incident_lines import death_lines, run_lines, running_lines
+from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 
 _service = click.argument("service", default="")
 _until = click.option("--until", default="now", show_default=True, help="End of the time range.")

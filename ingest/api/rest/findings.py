@@ -1,4 +1,4 @@
-"""REST endpoint for the "Needs attention" findings on the home page."""
+"""REST endpoint for the findings on the home page."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
 from ingest.insights.findings.findings import Finding, FindingKind
-from ingest.wiring.findings import get_attention
+from ingest.wiring.findings import get_findings
 
 
 class FindingShownResponse(serializers.Serializer):
@@ -55,30 +55,30 @@ class AttentionResponse(ShownResponse):
     unknown = serializers.ListField(child=serializers.CharField(), help_text="Checks that failed, with the reasons.")
 
 
-class AttentionView(ApiView):
-    """Findings that need attention."""
+class TenantFindingsView(ApiView):
+    """The findings of a tenant."""
 
     @extend_schema(operation_id="attention", responses={200: AttentionResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
-        """List the findings that need attention.
+        """List the findings.
 
         Findings cover firing alerts, stuck calls, deaths of processes, slower releases, memory leaks and limits,
         event-loop stalls, unusual load, rejected pushes, silent services and server problems.
         """
-        return self.shown(attention_document(self.tenant(), caller_of(request._request).name))
+        return self.shown(findings_document(self.tenant(), caller_of(request._request).name))
 
 
-def attention_document(tenant: str, person: str) -> dict[str, Any]:
+def findings_document(tenant: str, person: str) -> dict[str, Any]:
     """Return the findings of a tenant, with the dismissals of a user."""
-    attention = get_attention(tenant, person)
+    current = get_findings(tenant, person)
     return {
         "findings": [
-            *(_finding(finding, is_aside=False) for finding in attention.findings),
-            *(_finding(finding, is_aside=True) for finding in attention.aside),
+            *(_finding(finding, is_aside=False) for finding in current.findings),
+            *(_finding(finding, is_aside=True) for finding in current.aside),
         ],
-        "waiting": [release._asdict() for release in attention.waiting],
-        "judged_ms": attention.judged_ms or None,
-        "unknown": attention.unknown,
+        "waiting": [release._asdict() for release in current.waiting],
+        "judged_ms": current.judged_ms or None,
+        "unknown": current.unknown,
     }
 
 

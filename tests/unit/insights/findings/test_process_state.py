@@ -8,12 +8,12 @@ from itertools import count
 import pytest
 
 from ingest.insights.findings.findings import Finding, FindingKind
-from ingest.insights.findings.incidents import judge_incidents
+from ingest.insights.findings.process_state import judge_process_state
 from ingest.insights.process_state.documents import deaths_document
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import IncidentReader
-from ingest.profiles.incidents import HEAP_PEAK
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
+from ingest.profiles.process_state import HEAP_PEAK
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
@@ -27,9 +27,9 @@ SECOND_PROCESS = (("host", "web-1"), ("process", "1"), ("service_name", "shop"))
 
 def findings_at(seconds: Iterable[int], *processes: SimulatedProcess) -> dict[int, tuple[Finding, ...]]:
     """Run the check at each time, and return its non-empty results."""
-    reader, history = IncidentReader(tenant_of(*processes).querier()), DurationHistory()
+    reader, history = ProcessStateReader(tenant_of(*processes).querier()), DurationHistory()
     known: tuple[Finding, ...] = ()
-    results = {at: (known := judge_incidents(reader, history, TENANT, known, NOW_MS + 1000 * at)) for at in seconds}
+    results = {at: (known := judge_process_state(reader, history, TENANT, known, NOW_MS + 1000 * at)) for at in seconds}
     return {at: findings for at, findings in results.items() if findings}
 
 
@@ -171,7 +171,9 @@ def test_a_death_keeps_its_stack_if_the_range_is_cut_by_a_moving_limit() -> None
     sources = tenant.sources
     limits, clock = Limits(max_query_lookback_ns=HOUR * 10**9), count(NOW_MS)
     querier = Querier(QueryFanout(sources, sources, sources, 1.0, max_blocks=100), lambda _: limits, clock.__next__)
-    document = deaths_document(IncidentReader(querier), Selection((TENANT,), (), None, NOW_MS - DAY * 1000, NOW_MS), 1)
+    document = deaths_document(
+        ProcessStateReader(querier), Selection((TENANT,), (), None, NOW_MS - DAY * 1000, NOW_MS), 1
+    )
     assert [(death["time_ms"], death["stack"]["line"]["line"]) for death in document["deaths"]] == [
         (NOW_MS - 100_000, 12)
     ]

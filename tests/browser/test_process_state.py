@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from ingest.api.proto import push_pb2
-from ingest.profiles.incidents import HEAP_PEAK, LAST_STACKS
+from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
 from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.cluster.cluster import Cluster, wait_for
