@@ -3,7 +3,6 @@
 
 import os
 import sys
-from importlib import import_module
 from importlib.util import find_spec
 
 from phlareweb.up import preload
@@ -16,7 +15,9 @@ def main() -> None:
             "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
         )
     preload.prepare(sys.argv[1:])
-    import_module("phlareweb.launcher.manage").run(sys.argv)
+    from phlareweb.launcher.manage import run
+
+    run(sys.argv)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,6 @@ def __getattr__(name: str) -> object:
     """Import ``open`` lazily, because profiled programs import this package only for the profiler."""
     if name != "open":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from importlib import import_module
+    from phlareweb.archive.reader import open_archive
 
-    return import_module("phlareweb.archive.reader").open_archive
+    return open_archive

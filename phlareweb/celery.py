@@ -17,7 +17,6 @@ from celery import Celery
 from celery.exceptions import SecurityWarning
 from celery.signals import setup_logging
 from django.conf import settings
-from django.utils.module_loading import import_string
 
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
@@ -48,7 +47,9 @@ if settings.ROLE:
     reject_old_server(settings.REDIS_URL)
     reject_newer_database()
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
-    import_string("phlareweb.probes.role_checks.install")()  # imported lazily, because it loads an HTTP server
+    from phlareweb.probes.role_checks import install
+
+    install()  # imported lazily, because it loads an HTTP server
 if settings.ROLE == "ingester":
     # Given as a string, so that only the worker that runs the step imports it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import sys
-from importlib import import_module
 
 from phlareweb.host.home import HOME
 
@@ -30,8 +29,12 @@ def phlareweb() -> None:
     """Run a management command."""
     _prepare("phlareweb")
     os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # overrides another project's value
-    import_module("phlareweb.up.preload").prepare(sys.argv[1:])
-    import_module("phlareweb.launcher.manage").run(["phlareweb", *sys.argv[1:]])
+    from phlareweb.up import preload
+
+    preload.prepare(sys.argv[1:])
+    from phlareweb.launcher import manage
+
+    manage.run(["phlareweb", *sys.argv[1:]])
 
 
 def phlare() -> None:
@@ -40,14 +43,19 @@ def phlare() -> None:
         # Search the profiled program's PYTHONPATH last, because its modules may shadow the standard library.
         theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
         sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
-        import_module("ingest.cli.run").run(sys.argv[2:])
+        from ingest.cli.run import run
+
+        run(sys.argv[2:])
     _prepare("phlare")
-    import_module("ingest.cli.main").cli(prog_name="phlare")
+    from ingest.cli.main import cli
+
+    cli(prog_name="phlare")
 
 
 def _prepare(command: str) -> None:
     """Install a command's dependencies if needed, and put the project's packages first on ``sys.path``."""
-    dependencies = import_module("phlareweb.launcher.dependencies")
+    from phlareweb.launcher import dependencies
+
     requirements = HOME / "requirements.txt"
     needs = dependencies.client_needs(requirements) if command == "phlare" else dependencies.server_needs(requirements)
     if not _HELP_ARGUMENTS.isdisjoint(sys.argv[1:]) and not dependencies.is_ready(needs):

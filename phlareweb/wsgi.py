@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import Any
 
 from phlareweb.host import server_process  # noqa: F401
 
@@ -10,7 +11,6 @@ from phlareweb.host import server_process  # noqa: F401
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.urls import is_valid_path
-from django.utils.module_loading import import_string
 
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
@@ -31,20 +31,27 @@ if settings.ROLE == "web":
     reject_newer_database()
 rarely_collect()
 _site = get_wsgi_application()
-# Imported lazily, because these modules need the Django apps that the line above sets up.
-_site = import_string("phlareweb.web.query_application.QueryApplication")(_site)
-application = import_string("ingest.api.push_application.PushApplication")(_site)
+# Imported here, because these modules need the Django apps that the line above sets up.
+from ingest.api.push_application import PushApplication  # noqa: E402
+from phlareweb.web.query_application import QueryApplication  # noqa: E402
+
+application: Any = PushApplication(QueryApplication(_site))
 _why_closed = None
 if settings.ROLE == "web" and compilation.progress() is not None:
-    _has_started = import_string("ingest.wiring.health_status.has_started")
-    _starting_site = import_string("phlareweb.web.starting_site.StartingSite")
-    application = _starting_site(application, _has_started, compilation.progress)
+    from ingest.wiring.health_status import has_started
+    from phlareweb.web.starting_site import StartingSite
+
+    application = StartingSite(application, has_started, compilation.progress)
     _why_closed = application.why_closed
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
     log_warnings()
-    import_string("ingest.wiring.health_status.get_health_watch")()  # starts the background health checks
+    from ingest.wiring.health_status import get_health_watch
+
+    get_health_watch()  # starts the background health checks
     if settings.GRPC_PORT:
         # Imported only if enabled, because the gRPC library takes 19 MB.
-        import_string("ingest.api.grpc_process.serve")(_why_closed)
+        from ingest.api.grpc_process import serve
+
+        serve(_why_closed)

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
-from collections.abc import Iterator
-from functools import cache
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
-
-from tests.support.statements import statements
 
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = ("phlareweb", "ring", "ingest")
@@ -32,34 +28,6 @@ def sources() -> list[Path]:
 
 def packages() -> list[Path]:
     return [path for path in sources() if path.name == "__init__.py"]
-
-
-class Function(NamedTuple):
-    place: str
-    imports: frozenset[str]
-
-
-@cache
-def functions() -> list[Function]:
-    """Return all functions. The syntax trees are not cached, because garbage collection would take longer
-    than parsing.
-    """
-    found = []
-    for path in sources():
-        for node in statements(ast.parse(path.read_bytes())):
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                place = f"{path.relative_to(ROOT)}:{node.name}"
-                found.append(Function(place, frozenset(imports(node))))
-    return found
-
-
-def imports(function: ast.AST) -> Iterator[str]:
-    """Yield the packages that a function imports from."""
-    for node in statements(function):
-        if isinstance(node, ast.Import):
-            yield from (alias.name.partition(".")[0] for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            yield (node.module or "").partition(".")[0]
 
 
 @pytest.mark.slow
@@ -85,10 +53,10 @@ def test_packages_re_export_nothing():
     assert set(found) == {ROOT / name / "__init__.py" for name in exceptions}
 
 
-def test_no_function_imports_the_project_to_dodge_a_cycle():
-    """Only ``AppConfig.ready`` may do so, because its imports need the Django applications to be loaded."""
-    found = [function.place for function in functions() if function.imports & set(PACKAGES)]
-    assert [place for place in found if not place.endswith(":ready")] == []
+def test_project_modules_are_imported_by_statements():
+    """mypy and the import contracts cannot follow an import by string. Import inside the function instead."""
+    by_string = re.compile(rf"import_(module|string)\(\s*\"({'|'.join(PACKAGES)})\.")
+    assert [path for path in sources() if by_string.search(path.read_text("utf-8"))] == []
 
 
 def test_unit_tests_are_in_the_folder_of_their_modules():

@@ -15,7 +15,6 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from importlib import import_module
 from typing import NoReturn
 
 from ingest.cli.init_process import fork_program
@@ -156,9 +155,10 @@ def _labels(options: argparse.Namespace) -> dict[str, str]:
 
 
 def _local_url() -> str:
-    local_servers = import_module("phlareweb.host.local_servers")  # its imports are slow, and not needed with a URL
+    from phlareweb.host import local_servers  # its imports are slow, and not needed with a URL
+
     try:
-        return str(local_servers.server_url())
+        return local_servers.server_url()
     except local_servers.AmbiguousServerError as error:
         raise ValueError(str(error)) from error
 

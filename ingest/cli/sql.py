@@ -59,11 +59,13 @@ def sql(query: str, address: str | None, format_name: str, output: Path | None, 
     if (format_name == "parquet") != (output is not None):
         raise click.UsageError("--format parquet and --output FILE must be used together.")
     # Imported lazily: these modules are not part of the client, and no other command needs DuckDB.
-    opening = import_module("phlareweb.archive.reader")
-    errors = import_module("phlareweb.archive.errors")
+    from phlareweb.archive import errors
+    from phlareweb.archive.location import find_place
+    from phlareweb.archive.reader import Archive, ArchiveFilter
+
     try:
-        place = import_module("phlareweb.archive.location").find_place(address or _usual_address(environ), environ)
-        with opening.Archive(place, opening.ArchiveFilter(**wanted)) as archive:
+        place = find_place(address or _usual_address(environ), environ)
+        with Archive(place, ArchiveFilter(**wanted)) as archive:
             for message in archive.left_out:
                 click.echo(printable(message), err=True)
             _run_query(archive, query, format_name, output)
@@ -78,14 +80,18 @@ def _usual_address(variables: Mapping[str, str]) -> str:
     if bucket := variables.get("PHLARE_S3_BUCKET"):
         return f"s3://{bucket}/{variables.get('PHLARE_S3_PREFIX', '')}"
     chosen = variables.get("PHLARE_BUCKET_DIR") or variables.get("PHLARE_DATA_DIR")
-    return chosen or str(import_module("phlareweb.host.data_dir").default_data_dir())
+    from phlareweb.host.data_dir import default_data_dir
+
+    return chosen or str(default_data_dir())
 
 
 def _run_query(archive: Any, query: str, format_name: str, output: Path | None) -> None:
     if output is not None:
         archive.sql(query).write_parquet(str(output))
         return
-    result = archive.duckdb.execute(import_module("phlareweb.archive.errors").utf8(query))
+    from phlareweb.archive.errors import utf8
+
+    result = archive.duckdb.execute(utf8(query))
     columns = [str(column[0]) for column in result.description]
     rows = _rows(result)
     if format_name == "json":

@@ -16,7 +16,6 @@ Django projects list ``"phlareweb.agent"`` in INSTALLED_APPS instead of calling 
 from __future__ import annotations
 
 import sys
-from importlib import import_module
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,7 +34,9 @@ def start(application: str = "", url: str = "") -> bool:
 
     ``url`` is the server's URL. It defaults to ``PHLARE_AGENT_URL``, or else to the URL of the server on this machine.
     """
-    return import_module("phlareweb.agent.process").profile_program(application, url)
+    from phlareweb.agent.process import profile_program
+
+    return profile_program(application, url)
 
 
 def flush() -> bool:
@@ -77,7 +78,9 @@ class labelled:
 
     def __call__(self, function: Function) -> Function:
         """Label each call of ``function``."""
-        return import_module("phlareweb.agent.scopes").scoped(function, lambda *_: labelled(**self._labels))
+        from phlareweb.agent.scopes import scoped
+
+        return scoped(function, lambda *_: labelled(**self._labels))  # type: ignore[return-value]
 
     def _suspend(self) -> None:
         self._outer[-1] = _swap_labels(self._outer[-1])
@@ -109,7 +112,9 @@ class call:
 
     def __call__(self, function: Function) -> Function:
         """Count each call of ``function``."""
-        return import_module("phlareweb.agent.scopes").scoped(function, lambda *_: call(self._name))
+        from phlareweb.agent.scopes import scoped
+
+        return scoped(function, lambda *_: call(self._name))  # type: ignore[return-value]
 
     def _suspend(self) -> None:
         if running := self._calls[-1]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 from dataclasses import replace
-from importlib import import_module
 
 from phlareweb.agent import otel, spans
 from phlareweb.agent.config import AgentConfig, Naming, agent_config, doubtful_labels, naming
@@ -98,4 +97,6 @@ def _default_service() -> str:
 
 def _local_server() -> str:
     # Slow to import, and `phlare run` does not need it.
-    return import_module("phlareweb.host.local_servers").server_url()
+    from phlareweb.host.local_servers import server_url
+
+    return server_url()

@@ -13,7 +13,6 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
-from importlib import import_module
 from types import FrameType
 from typing import Any, NoReturn
 
@@ -175,7 +174,9 @@ class ProcessProfiler:
         try:
             if "t" in sys.abiflags:  # the import alone would crash
                 raise OSError("free-threaded Python has another ABI")
-            recorder: Recorder = import_module("phlareweb.agent.native_recorder").NativeRecorder(
+            from phlareweb.agent.native_recorder import NativeRecorder
+
+            recorder: Recorder = NativeRecorder(
                 self.config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
             )
             recorder.start()
@@ -184,7 +185,8 @@ class ProcessProfiler:
             cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
         except OSError as error:
             cause = f"cannot be used ({error})"
-        fallback = import_module("phlareweb.agent.fallback.recorder")
+        from phlareweb.agent.fallback import recorder as fallback
+
         recorder = fallback.FallbackRecorder(self.config, self._channel, self._loops, self._tasks, self.ensure_started)
         recorder.start()
         report_once(f"the profiler's compiled part {cause}: {fallback.LIMITS}")

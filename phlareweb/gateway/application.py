@@ -155,7 +155,9 @@ def load_gateway(module: str, settings: WebServer) -> Gateway:
     Each worker calls this function, because the import sets up Django.
     """
     application = import_module(module).application
-    return Gateway(application, settings, import_module("ingest.api.metrics").observe_request)
+    from ingest.api.metrics import observe_request
+
+    return Gateway(application, settings, observe_request)
 
 
 def _announced_length(environ: dict[str, Any]) -> int | None:

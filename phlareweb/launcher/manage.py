@@ -6,7 +6,6 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from importlib import import_module
 from pathlib import Path
 
 from phlareweb.host import local_servers, server_settings
@@ -55,12 +54,18 @@ def run(argv: Sequence[str]) -> None:
     if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
         _load_recorded_settings()
         if argv[1] not in _ON_ANY_VERSION:
-            import_module("ingest.adapters.db.database_version").reject_newer_database()
+            from ingest.adapters.db.database_version import reject_newer_database
+
+            reject_newer_database()
     # Announce compilation before Django loads, so that a web process that starts concurrently does not compile too.
     is_compiler = argv[1:2] == ["compile_kernels"]
-    with import_module("ingest.jit.compilation").announced() if is_compiler else nullcontext():
+    from ingest.jit.compilation import announced
+
+    with announced() if is_compiler else nullcontext():
         # Imported lazily, because the import takes 0.2 s.
-        import_module("django.core.management").execute_from_command_line(list(argv))
+        from django.core.management import execute_from_command_line
+
+        execute_from_command_line(list(argv))
 
 
 def share_kernels(checkout: Path, cache: Path) -> None:

@@ -9,7 +9,6 @@ import redis
 import structlog
 from celery import bootsteps, signals
 from django.conf import settings
-from django.utils.module_loading import import_string
 
 from ingest.adapters.cluster.ingester_status import why_not_ready
 from ingest.adapters.redis.redis_connections import redis_client
@@ -31,7 +30,8 @@ def install() -> None:
 
 def _serve_ingester(**_kwargs: Any) -> None:
     # Imported lazily, because it loads the kernels, which beat never needs.
-    get_ingester = import_string("ingest.wiring.processes.get_ingester")
+    from ingest.wiring.processes import get_ingester
+
     _serve(Checks(lambda: why_not_ready(get_ingester().status().as_dict())))
 
 

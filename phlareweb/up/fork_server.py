@@ -79,7 +79,9 @@ def serve(requests: socket.socket) -> ForkRequest | None:
     if not variables:
         return None
     os.environ.update(json.loads(variables))
-    import_module("phlareweb.up.site").load()
+    from phlareweb.up import site
+
+    site.load()
     gc.collect()
     gc.freeze()
     requests.sendall(LOADED)
@@ -135,7 +137,9 @@ def _become_child(request: ForkRequest, output: int) -> None:
     os.close(output)
     die_with_parent(request.parent)
     os.environ.update(request.variables)
-    import_module("phlareweb.up.site").take_role()
+    from phlareweb.up import site
+
+    site.take_role()
 
 
 def load() -> None:

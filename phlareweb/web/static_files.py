@@ -20,7 +20,6 @@ from django.contrib.staticfiles import finders
 from django.contrib.staticfiles.storage import staticfiles_storage
 from django.core.files.base import ContentFile
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
-from django.utils.module_loading import import_string
 from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
 from whitenoise.storage import CompressedManifestStaticFilesStorage
@@ -76,7 +75,9 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
         self._shared: SharedStatic | None = None
         if settings.ROLE == "web" and settings.STATIC_SHARING_ENABLED:
             # Imported lazily, because the supervisor imports this module and does not need the Redis client.
-            self._shared = import_string("phlareweb.web.shared_static.connect")()
+            from phlareweb.web.shared_static import connect
+
+            self._shared = connect()
             storage: Any = staticfiles_storage
             if names := list(storage.hashed_files.values()):
                 self._shared.keep_sharing(storage.manifest_hash, Path(settings.STATIC_ROOT), names)

@@ -17,7 +17,6 @@ from typing import Any
 import redis
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
-from django.utils.module_loading import import_string
 
 from ingest.adapters.cluster.ingester_status import parsed, why_not_ready
 from ingest.adapters.redis.keys import ingester_status_key
@@ -123,7 +122,9 @@ class Command(BaseCommand):
             client.close()
 
     def _act(self, options: dict[str, Any]) -> None:
-        actions = import_string("ingest.wiring.operations.get_ring_actions")()
+        from ingest.wiring.operations import get_ring_actions
+
+        actions = get_ring_actions()
         instance, actor = options["instance"], Actor(operator_name(), "manage.py")
         match options["action"]:
             case "forget":
@@ -207,8 +208,9 @@ class Command(BaseCommand):
 
 def _verdict() -> HealthStatus:
     """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
-    found: HealthStatus = import_string("ingest.wiring.health_status.check_once")()
-    return found
+    from ingest.wiring.health_status import check_once
+
+    return check_once()
 
 
 def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:

@@ -8,7 +8,6 @@ from django.contrib import messages
 from django.contrib.auth.forms import UsernameField
 from django.forms import TextInput
 from django.http import HttpRequest, HttpResponse
-from django.utils.module_loading import import_string
 from unfold.forms import AuthenticationForm
 from unfold.sites import UnfoldAdminSite
 
@@ -43,5 +42,7 @@ class OperatorsSite(UnfoldAdminSite):
 
     def index(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
         """Show the overview. Its module is imported lazily, because only web processes need the ring."""
-        found = import_string("ingest.ui.admin.overview.overview")(request)
+        from ingest.ui.admin.overview import overview
+
+        found = overview(request)
         return super().index(request, {**(extra_context or {}), **found})

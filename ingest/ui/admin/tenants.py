@@ -15,7 +15,6 @@ from django.template.loader import render_to_string
 from django.template.response import TemplateResponse
 from django.urls import path, reverse
 from django.utils.html import format_html
-from django.utils.module_loading import import_string
 from unfold.decorators import action, display
 
 from ingest.adapters.catalogue.retention_preview import limits_in_force
@@ -265,8 +264,9 @@ def _rules_of(tenant: Tenant) -> dict[str, str]:
 
 
 def _used_of(tenant: str) -> dict[str, int]:
-    used: dict[str, int] = import_string("ingest.ui.admin.current_usage.used_of")(tenant)
-    return used
+    from ingest.ui.admin.current_usage import used_of
+
+    return used_of(tenant)
 
 
 def _save(request: HttpRequest, tenant: Tenant) -> None:

@@ -7,7 +7,6 @@ import json
 import ssl
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from importlib import import_module
 from urllib.parse import unquote, unquote_to_bytes, urlsplit
 
 from phlareweb.agent.delivery.protocol import Destination
@@ -88,7 +87,8 @@ class PushClient:
 
     def _is_local_server_running(self) -> bool:
         """Return whether this user has started ``phlareweb up`` for the URL. It is registered before it listens."""
-        local_servers = import_module("phlareweb.host.local_servers")  # slow to import
+        from phlareweb.host import local_servers  # slow to import
+
         with suppress(OSError, RuntimeError):  # the user has no readable home folder
             return local_servers.at(self._url.geturl(), local_servers.running()) is not None
         return False

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import select
 import sys
-from importlib import import_module
 
 _START_SECONDS = 0.25
 
@@ -26,7 +25,9 @@ def main() -> None:
     sys.path.append(root)
     # The imports would compete with the start of the program, which is over when its first message arrives.
     select.select([0], [], [], _START_SECONDS)
-    import_module("phlareweb.agent.delivery.uploader").serve(sys.argv[1:])
+    from phlareweb.agent.delivery.uploader import serve
+
+    serve(sys.argv[1:])
     os._exit(0)  # a sender thread may still be blocked in a DNS lookup
 
 

@@ -10,7 +10,6 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from importlib import import_module
 from os import getpid
 from types import FrameType
 from typing import TYPE_CHECKING, Any
@@ -92,7 +91,8 @@ class FallbackRecorder(Recorder):
         _start_hidden_thread(self._run, self._stop_request, self._thread_ended)
         self._pid = getpid()
         with suppress(ImportError, OSError, ValueError):  # then the main thread is sampled like the others
-            timers = import_module("phlareweb.agent.fallback.timer")  # some builds have no ctypes
+            from phlareweb.agent.fallback import timer as timers  # some builds have no ctypes
+
             self._timer = self._timer or timers.MainThreadTimer(self._period_ns, self._note_labels)
             self._timer.start()
 

@@ -12,7 +12,6 @@ from graphlib import TopologicalSorter
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandParser
-from django.utils.module_loading import import_string
 
 from ingest.jit import compilation, kernel_cache
 
@@ -106,7 +105,9 @@ def _compile(module: str, at_low_priority: bool) -> None:
     if at_low_priority:
         os.nice(_LOWEST_PRIORITY)
     # Imported lazily, because it loads the compiler, which only the pool's processes need.
-    import_string("ingest.jit.decorators.warm_up_module")(module)
+    from ingest.jit.decorators import warm_up_module
+
+    warm_up_module(module)
 
 
 def _source_bytes(module: str) -> int:

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import sys
 from contextlib import ExitStack, nullcontext
-from importlib import import_module
 from typing import Any
 
 from django.core.management.base import CommandParser
@@ -94,7 +93,8 @@ class Command(migrate.Command):
         if not (is_replacement or pairing.is_behind):
             return
         # Imported lazily, because this module loads the storage engine, which a normal start does not need.
-        installation = import_module("ingest.wiring.installation")
+        from ingest.wiring import installation
+
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)
             installation.recover_database()
