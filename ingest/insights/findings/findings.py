@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 import msgspec
 import xxhash
 
+from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text
@@ -57,6 +58,33 @@ class Link(msgspec.Struct, frozen=True):
     path: str
 
 
+class DestinationShare(msgspec.Struct, frozen=True):
+    """The part of a handler's added time, or of its added failures, that is in calls to one destination."""
+
+    destination: str  #: as the profiler names it, such as ``10.0.0.7:8000``
+    share: float  #: from 0 to 1
+
+
+class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """How one measure of one route or task got worse. Times are Unix milliseconds."""
+
+    handler: Handler
+    measure: Measure
+    before: float  #: the mean per call: nanoseconds, a count, or the fraction that fails
+    after: float
+    since_ms: int  #: the start of the first episode
+    last_ms: int = 0  #: the end of the latest step in which the measure was high
+    episodes: int = 1  #: more than one if the trouble ended and returned
+    is_severe: bool = False
+    baseline_ms: tuple[int, int] = (0, 0)  #: the start and the end of the range that ``before`` describes
+    release: str = ""  #: the release with which the change began; empty if there was no deploy
+    site: CallSite | None = None  #: the line that accounts for the change
+    detail: str = ""  #: the statement, destination or library function of that line, or the exception's class
+    statement: str = ""  #: set if ``detail`` is an SQL statement
+    destinations: tuple[DestinationShare, ...] = ()  #: the largest share first
+    host: str = ""  #: the host, pod or region to which the change is confined, such as ``host web-2``
+
+
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """One finding. Its strings are plain text and may contain untrusted names from profiles."""
 
@@ -78,6 +106,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     change: str = ""  #: the figure before and after
     cause: str = ""
     is_failing: bool = False  #: for a release: calls fail more often
+    evidence: tuple[Evidence, ...] = ()  #: one entry per route or task that the finding covers, the worst first
 
     @property
     def is_silenced(self) -> bool:
