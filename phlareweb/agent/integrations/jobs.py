@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 import sys
 from collections.abc import Callable
@@ -12,7 +11,7 @@ from typing import Any
 
 from phlareweb.agent.calls import Call, running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
-from phlareweb.agent.integrations.queue_time import SenderClocks, count_wait
+from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
 
@@ -62,19 +61,15 @@ def _unix_time(timestamp: Any) -> float:
 
 def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
     running: dict[int, Call] = {}  # by the address of the task's request; a retry has the same task id
-    clocks, idle_since = SenderClocks(), math.inf
 
     def on_publish(headers: Any = None, **_keywords: Any) -> None:
         if type(headers) is dict and profiler.is_enabled and profiler.config.queue_time:
             headers[_QUEUED_AT] = unix_seconds()
 
-    def count_task_wait(request: Any, sent_at: float) -> None:
-        now, host = unix_seconds(), str(getattr(request, "origin", "")).rpartition("@")[2]
-        is_idle = len(running) == 1 and not request.eta
-        due_at = sent_at + clocks.offset(host, now - sent_at, now - idle_since if is_idle else 0)
+    def count_task_wait(request: Any, due_at: float) -> None:
         if request.eta:  # the worker waits for this time by its own clock
             due_at = max(due_at, _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(request.eta))))
-        count_wait(profiler, now - due_at)
+        count_wait(profiler, unix_seconds() - due_at)
 
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
@@ -84,7 +79,9 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
         delivery = getattr(request, "delivery_info", None) or {}
         queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
         running[id(request)] = profiler.begin_call(_task_labels(getattr(task, "name", ""), queue))
-        if isinstance(sent_at := (getattr(request, "headers", None) or {}).get(_QUEUED_AT), int | float):
+        # Protocol 2 makes each header an attribute. Sentry replaces `headers`, which is all that protocol 1 has.
+        sent_at = getattr(request, _QUEUED_AT, None) or (getattr(request, "headers", None) or {}).get(_QUEUED_AT)
+        if isinstance(sent_at, int | float):
             with suppress(ValueError):  # an invalid `eta`
                 count_task_wait(request, sent_at)
 
@@ -99,8 +96,6 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
         fail(sender, getattr(reason, "exc", None))
 
     def on_task_end(task: Any = None, state: Any = None, **_keywords: Any) -> None:
-        nonlocal idle_since
-        idle_since = unix_seconds()
         if state is None:  # an eager task propagates its exception
             fail(task, sys.exception())
         if (call := running.pop(id(getattr(task, "request", None)), None)) is not None:

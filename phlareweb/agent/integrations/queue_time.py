@@ -1,10 +1,12 @@
-"""Measures how long a request or task waited before its call began. The wait starts on another host's clock."""
+"""Measures how long a request or task waited before its call began.
+
+The wait starts on another host's clock. One-way timestamps cannot tell that clock's offset from a steady backlog, so no
+offset is estimated.
+"""
 
 from __future__ import annotations
 
-import os
 import re
-from collections import deque
 
 from phlareweb.agent.calls import now_ns, unix_seconds
 from phlareweb.agent.delivery.channel import report_once
@@ -33,38 +35,18 @@ def count_request_wait(profiler: ProcessProfiler, header: object) -> None:
     """Record the wait of the current request, given the value of its header ``X-Request-Start``."""
     if (start := request_start(header.decode("latin-1") if isinstance(header, bytes) else str(header))) is not None:
         count_wait(profiler, unix_seconds() - start, _MAX_REQUEST_SECONDS)
+    else:
+        report_once("X-Request-Start is ignored unless it is a Unix time with milliseconds, such as t=1700000000.250")
 
 
 def request_start(header: str) -> float | None:
-    """Return the Unix time in a header. Proxies write seconds, milliseconds, microseconds or nanoseconds."""
-    match = re.match(r"(?a)\s*(?:t=)?(\d{10})(?:\.(\d{1,9})|((?:\d{3}){0,3}))(?![\d.])", header)
-    return None if match is None else float(f"{match[1]}.{match[2] or match[3]}0")
+    """Return the Unix time in a header, or None if it has none with a fraction of a second.
 
-
-class SenderClocks:
-    """Estimates how far the clock of each sending host is behind this one.
-
-    An idle worker takes a task at once, so such a task's apparent wait is the offset. A rate limit or an outage also
-    delays the tasks of an idle worker, but not several of them by the same time.
+    Whole seconds would add half a second to the mean wait.
     """
-
-    _MIN_IDLE_SECONDS = 0.2
-    _OBSERVATIONS = 3
-    #: Observations agree if they differ by less. A smaller offset cannot be told from the time of delivery.
-    _TOLERANCE_SECONDS = 0.1
-    _MAX_HOSTS = 1000
-
-    def __init__(self, own_host: str = "") -> None:
-        self._own_host = own_host or os.uname().nodename
-        self._observed: dict[str, deque[float]] = {}
-        self._offsets: dict[str, float] = {}
-
-    def offset(self, host: str, apparent_wait: float, idle_seconds: float) -> float:
-        """Observe a task, and return the seconds to add to a time from ``host``."""
-        if idle_seconds >= self._MIN_IDLE_SECONDS and host != self._own_host:
-            if len(self._observed) >= self._MAX_HOSTS:
-                self._observed, self._offsets = {}, {}
-            (waits := self._observed.setdefault(host, deque(maxlen=self._OBSERVATIONS))).append(apparent_wait)
-            if len(waits) == self._OBSERVATIONS and max(waits) - min(waits) < self._TOLERANCE_SECONDS:
-                self._offsets[host] = min(waits) if abs(min(waits)) >= self._TOLERANCE_SECONDS else 0
-        return self._offsets.get(host, 0)
+    if (match := re.match(r"(?a)\s*(?:t=)?(\d{10})(?:\.(\d{1,9})|(\d{9}|\d{1,6}))(?![\d.])", header)) is None:
+        return None
+    seconds, fraction, subseconds = match.groups()
+    if subseconds:  # milliseconds, nanoseconds, or microseconds, which HAProxy's `date_us` does not pad
+        fraction = subseconds if len(subseconds) == 3 else subseconds.zfill(6)
+    return float(f"{seconds}.{fraction}")

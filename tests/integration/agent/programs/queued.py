@@ -35,7 +35,7 @@ def celery(url):
     app = Celery(broker=url)
     plain, delayed = (app.task(name=name)(work) for name in ("plain", "delayed"))
     with sending("plain"):
-        plain.delay("plain")
+        plain.apply_async(["plain"], headers={"headers": {"trace": "1"}})  # nested, as Sentry sends them
     time.sleep(WAIT)
     with start_worker(app, perform_ping_check=False):
         with sending("delayed", COUNTDOWN):
