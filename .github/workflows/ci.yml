@@ -24,15 +24,9 @@ jobs:
       stages: ${{ steps.list.outputs.stages }}
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0
       - id: list
         shell: bash
-        env:
-          CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
-          # Tags, nightly runs and manual runs have every stage.
-          WHICH: ${{ (github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'all' || '' }}
-        run: .ci/run --list ${WHICH:+"$WHICH"} | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
+        run: .ci/run --list all | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
 
   stage:
     needs: plan
@@ -44,15 +38,18 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: debian:12
-      # Tests create network namespaces and mount file systems.
-      options: --privileged --init
+      image: debian:bookworm
+      # Tests create network namespaces and memory cgroups, and mount file systems.
+      options: --privileged --init --cgroupns=host
     steps:
       - name: Install what the actions need
         run: |
           apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git bzip2
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: "20"
       - uses: actions/setup-go@v5
         if: matrix.stage == 'external' || matrix.stage == 'clients'
         with:

@@ -1,72 +1,73 @@
-"""Chooses the stages of a CI run: ``python3 -m tests.ci.plan [all | STAGE ...]``.
+"""Chooses the stages of a CI run: ``python3 -m tests.ci.plan [all | STAGE ...]`` prints their names.
 
-Prints their names on standard output. Standard error says which stages are left out, and why.
+A stage is due unless it has passed with the same inputs. The history of the checkout plays no part.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
-from tests.ci.stages import PINS, STAGES, Stage, is_within
+from tests.ci.stages import STAGES, Stage, is_within
 
-
-def _git(*arguments: str) -> str | None:
-    """Return the output of a git command, or None if it fails."""
-    done = subprocess.run(["git", *arguments], capture_output=True, text=True, check=False)
-    return None if done.returncode else done.stdout.strip()
+_IMPORT = re.compile(rb"^ *(?:from|import) tests\b[^(\n]*(?:\([^)]*)?", re.MULTILINE)
 
 
-def base_commit() -> str | None:
-    """Return the commit from which changes count, or None if the history does not have it.
+class Checkout:
+    """The files of the working directory at one time, including uncommitted and new ones."""
 
-    That is where HEAD left ``CI_BASE`` if it is set, or else the upstream branch. A checkout without commits of its
-    own, such as a fresh clone, is compared with its previous commit.
-    """
-    if named := os.environ.get("CI_BASE"):
-        return _git("merge-base", "HEAD", named)
-    fork_point = _git("merge-base", "HEAD", "@{upstream}") or _git("merge-base", "HEAD", "origin/HEAD")
-    if fork_point and fork_point != _git("rev-parse", "HEAD"):
-        return fork_point
-    return _git("rev-parse", "--verify", "HEAD^")
+    def __init__(self) -> None:
+        command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+        paths = sorted(filter(os.path.isfile, subprocess.check_output(command, text=True).split("\0")))
+        self._digests: dict[str, str] = {}
+        self._imported_names: set[str] = set()
+        for path in paths:
+            content = Path(path).read_bytes()
+            self._digests[path] = f"{hashlib.sha256(content).hexdigest()} {os.access(path, os.X_OK)}"
+            if is_within(path, "tests") and path.endswith(".py"):
+                self._imported_names.update(re.findall(r"\w+", b" ".join(_IMPORT.findall(content)).decode()))
 
+    def record_of(self, stage: Stage) -> Path:
+        """Return the file that exists if ``stage`` has passed with these inputs."""
+        inputs = [(path, digest) for path, digest in self._digests.items() if self._is_input(path, stage)]
+        return _records(stage) / hashlib.sha256(repr(inputs).encode()).hexdigest()
 
-def changed_files(base: str) -> list[str]:
-    """Return the files that differ from a commit, with uncommitted and new ones. A moved file has both its paths."""
-    commands = (
-        ["diff", "-z", "--name-only", "--no-renames", base],
-        ["ls-files", "-z", "--others", "--exclude-standard"],
-    )
-    return [path for command in commands for path in subprocess.check_output(["git", *command], text=True).split("\0")]
-
-
-def is_due(stage: Stage, changed: Sequence[str]) -> bool:
-    watched = (*stage.watches, *stage.paths, *PINS)
-    return not stage.watches or any(is_within(path, parent) for path in changed for parent in watched)
+    def _is_input(self, path: str, stage: Stage) -> bool:
+        test_module = re.fullmatch(r"tests/(?:.*/)?(test_\w+)\.py", path)
+        if test_module and test_module[1] not in self._imported_names:
+            return any(is_within(path, own) for own in stage.paths)
+        return not any(is_within(path, ignored) for ignored in stage.ignores)
 
 
-def choose(names: Sequence[str]) -> tuple[list[Stage], str]:
-    """Return the stages of a run with these arguments, and the reason for leaving out the others."""
-    if names:
-        return [stage for stage in STAGES if stage.name in names or "all" in names], "not requested"
-    if (base := base_commit()) is None:
-        return list(STAGES), ""
-    changed = changed_files(base)
-    reason = f"their tests and the code that they watch are unchanged since {base:.8}; `.ci/run all` includes them"
-    return [stage for stage in STAGES if is_due(stage, changed)], reason
+def _records(stage: Stage) -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "phlareweb-tests", "passed", stage.name)
 
 
-def main(names: Sequence[str]) -> None:
+def _last_pass_ns(stage: Stage) -> int:
+    return max((record.stat().st_mtime_ns for record in _records(stage).glob("*")), default=0)
+
+
+def due_stages() -> list[Stage]:
+    """Return the due stages. The one that passed longest ago is first, so that a time budget starves none."""
+    checkout = Checkout()
+    due = [stage for stage in STAGES if not stage.is_fixed and not checkout.record_of(stage).exists()]
+    return sorted(due, key=_last_pass_ns)
+
+
+def choose(names: Sequence[str]) -> list[Stage]:
+    """Return the named stages, or else the fixed and then the due ones. Exits if a name is unknown."""
     known = [stage.name for stage in STAGES]
     if unknown := set(names) - {"all", *known}:
         sys.exit(f"unknown stage {min(unknown)!r}; choose all, or some of: {' '.join(known)}")
-    chosen, reason = choose(names)
-    if left_out := [stage.name for stage in STAGES if stage not in chosen]:
-        print(f"stages {' '.join(left_out)}: {reason}", file=sys.stderr)
-    print(*(stage.name for stage in chosen))
+    if names:
+        return [stage for stage in STAGES if stage.name in names or "all" in names]
+    return [*(stage for stage in STAGES if stage.is_fixed), *due_stages()]
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    print(*(stage.name for stage in choose(sys.argv[1:])))

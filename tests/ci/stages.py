@@ -10,8 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-#: A change of these pins can break any stage.
-PINS = ("requirements.txt", "requirements-dev.txt")
 
 
 @dataclass(frozen=True)
@@ -21,12 +19,21 @@ class Stage:
     name: str
     paths: tuple[str, ...] = ()  #: files and folders with its tests; see :func:`stage_of`
     markers: tuple[str, ...] = ()  #: if set, a test also needs one of these markers
-    #: If set, the stage runs by default only after a change of these paths, its own tests or the pins.
-    watches: tuple[str, ...] = ()
+    command: str = ""  #: by default ``make test-NAME``
+    #: If set, the stage runs by default only while it is due, and if the budget has this much time left. It is the
+    #: duration on two slow cores.
+    minutes: int = 0
+    #: Files and folders that cannot change its result. Test files of other stages count only if they are imported.
+    ignores: tuple[str, ...] = ()
     #: Parallel pytest workers; 0 for one more than there are cores. Tests of real servers mostly wait.
     workers: int = 0
     #: Whether its markers are written in its test files, so that other files need not be imported.
     has_literal_markers: bool = False
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether the stage is part of every default run."""
+        return not self.minutes
 
     def may_have_tests_in(self, path: str) -> bool:
         """Return whether pytest has to collect a file or folder for this stage."""
@@ -44,26 +51,32 @@ def _below(folder: str, names: str) -> tuple[str, ...]:
     return tuple(f"{folder}/{name}" for name in names.split())
 
 
+#: No stage that can be due reads these. Others run the commands of the README, the tutorial and the guides.
+_PROSE = (".github", "CONTRIBUTING.md", "SECURITY.md", *_below("docs", "README.md explanation images reference"))
+_MANUAL = (*_PROSE, "CHANGELOG.md", "README.md", "docs")
+
 #: In the order in which they run.
 STAGES = (
-    Stage("docs"),
-    Stage("unit", ("tests", "tests/integration/test_smoke.py")),
-    Stage("lint"),
+    # Fails if the generated pages are outdated: commit what `make reference` writes.
+    Stage("docs", command="make docs && git --no-pager diff --exit-code -- docs/reference"),
+    Stage("unit", ("tests", "tests/integration/test_smoke.py"), command="make test"),
+    Stage("lint", command="make lint"),
     Stage("external", _below("tests", "unit django fuzz ci"), markers=("external", "slow")),
     Stage("integration", ("tests/integration",), workers=5),
     Stage("alone", ("tests/integration",), markers=("alone",), workers=4, has_literal_markers=True),
-    # One worker, because the latency test needs an idle machine.
-    Stage("journey", _below("tests/browser", "test_real_service.py test_explore_latency.py"), workers=1),
+    Stage("journey", ("tests/browser/test_real_service.py",), workers=1),
     Stage(
         "pages",
         ("tests/browser",),
-        watches=("static", "templates", "tests/support/browser", *_below("ingest", "ui admin.py demo")),
+        minutes=20,
+        ignores=_MANUAL,
         workers=4,
     ),
     Stage(
         "profiler",
         ("tests/integration/agent",),
-        watches=("phlareweb/agent", "phlareweb/entry.py", "setup.py", *_below("ingest/cli", "run.py attach")),
+        minutes=20,
+        ignores=(*_MANUAL, "static"),
         workers=4,
     ),
     Stage(
@@ -72,11 +85,8 @@ STAGES = (
             "tests/integration",
             "clients api/test_openapi_conformance.py cli/test_profiler_files.py otlp/test_go_client_protocols.py",
         ),
-        watches=(
-            *_below("ingest", "api profiles/formats profiles/pprof"),
-            *_below("tests", "support/clients integration/otlp"),
-            "docs/tutorial.md",
-        ),
+        minutes=15,
+        ignores=(*_PROSE, "CHANGELOG.md", "docs/how-to"),
         workers=5,
     ),
     Stage(
@@ -86,11 +96,8 @@ STAGES = (
             "test_alertmanager.py test_native_histogram_import.py test_native_histograms.py test_prometheus_parity.py "
             "test_prometheus_tools.py test_tsdb_import.py",
         ),
-        watches=(
-            *_below("ingest", "adapters/alerting alerting api/prometheus maintenance/importing metrics promql"),
-            "ingest/storage/metrics",
-            "tests/support/promql",
-        ),
+        minutes=8,
+        ignores=(*_MANUAL, "static"),
         workers=1,
     ),
     Stage(
@@ -99,29 +106,19 @@ STAGES = (
             *_below("tests/integration", "package/test_installation.py s3 up"),
             *_below("tests/integration/cluster", "test_deployment_restarts.py test_pgbouncer.py test_runbook.py"),
         ),
-        watches=(
-            *_below("phlareweb", "entry.py launcher management postgresql settings.py up"),
-            *_below("ingest", "adapters/catalogue adapters/db migrations operations"),
-            *_below("tests", "support/cluster integration/package"),
-            "deploy",
-            "docs/how-to/runbook.md",
-            "pyproject.toml",
-            "setup.py",
-        ),
+        minutes=15,
+        ignores=(*_PROSE, "docs/tutorial.md"),
         workers=5,
     ),
     Stage(
         "hosts",
         ("tests/integration/hosts",),
         markers=("alone",),
-        watches=(
-            *_below("ingest", "adapters/cluster adapters/redis adapters/write_path distributor ingester"),
-            "ring",
-            "tests/support/hosts",
-        ),
+        minutes=8,
+        ignores=(*_MANUAL, "static"),
         workers=4,
     ),
-    Stage("benchmarks", ("tests/bench",), watches=("tests/bench",)),
+    Stage("benchmarks", ("tests/bench",), minutes=12, ignores=_MANUAL),
 )
 #: Building the Collector takes minutes, so CI replays what it sends instead. ``make collector`` runs this stage.
 COLLECTOR = Stage("collector", ("tests/integration",), markers=("collector",), has_literal_markers=True)

@@ -1,103 +1,116 @@
-"""Which stages a run has, in real git repositories."""
+"""A stage is due unless it has passed with the same inputs."""
 
 from __future__ import annotations
 
+import math
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests.ci.stages import ROOT, STAGES
+from tests.ci.plan import Checkout, choose, due_stages
+from tests.ci.runner import run_stages
+from tests.ci.stages import BY_NAME, STAGES
 
-ALL = {stage.name for stage in STAGES}
-ALWAYS = {stage.name for stage in STAGES if not stage.watches}
-PAGE = "static/phlare/page.js"
-#: Without the variables of a git hook, or of the CI run that runs this test.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "CI_BASE"))}
-
-
-def git(folder: Path, *arguments: str) -> None:
-    author = ["-c", "user.name=Ada", "-c", "user.email=ada@example.org", "-c", "commit.gpgsign=false"]
-    subprocess.run(["git", *author, *arguments], cwd=folder, env=ENVIRONMENT, check=True)
+FIXED = [stage.name for stage in STAGES if stage.is_fixed]
+OTHERS = [stage.name for stage in STAGES if not stage.is_fixed]
+SOURCE = "ingest/jit/leaf.py"
 
 
-def write(folder: Path, path: str) -> None:
-    (folder / path).parent.mkdir(parents=True, exist_ok=True)
-    with (folder / path).open("a") as file:
-        file.write("changed\n")
+@pytest.fixture(autouse=True)
+def checkout(tmp_path, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("GIT_")]:  # set in a git hook
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    subprocess.run(["git", "init", "--quiet", tmp_path / "checkout"], check=True)
+    monkeypatch.chdir(tmp_path / "checkout")
+    write(SOURCE, "first")
+    write("tests/support/forms.py", "from tests.django.test_forms import FORM")
+    subprocess.run(["git", "add", "."], check=True)
 
 
-def commit(folder: Path, *paths: str) -> None:
-    """Make one commit per path."""
-    for path in paths:
-        write(folder, path)
-        git(folder, "add", path)
-        git(folder, "commit", "--message", path)
+def write(path, text="changed"):
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(text)
+    return True
 
 
-def plan(folder: Path, *names: str, **variables: str) -> set[str]:
-    """Return the chosen stages, after checking that each other stage is reported."""
-    command, environment = [sys.executable, "-S", "-m", "tests.ci.plan", *names], {"PYTHONPATH": str(ROOT), **variables}
-    done = subprocess.run(
-        command, cwd=folder, env=ENVIRONMENT | environment, capture_output=True, text=True, check=True
-    )
-    chosen = set(done.stdout.split())
-    assert set(done.stderr.partition(":")[0].split()[1:]) == ALL - chosen
-    return chosen
+def run(*names, passes=lambda stage: True, budget_minutes=math.inf, may_record=True):
+    """Return the names of the stages that were executed. Each takes as long as it states."""
+    executed = []
+
+    def execute(stage):
+        executed.append(stage)
+        return passes(stage)
+
+    def minutes_left():
+        return budget_minutes - sum(stage.minutes for stage in executed)
+
+    run_stages(choose(names), execute, minutes_left, may_record=may_record)
+    return [stage.name for stage in executed]
 
 
-@pytest.fixture
-def clone(tmp_path: Path) -> Path:
-    """A fresh clone. Its last commit changes the README, and the one before changes a page."""
-    git(tmp_path, "init", "origin")
-    commit(tmp_path / "origin", "README.md", PAGE, "README.md")
-    git(tmp_path, "clone", "origin", "clone")
-    return tmp_path / "clone"
+def due():
+    return {stage.name for stage in due_stages()}
 
 
-def test_a_fresh_clone_is_compared_with_its_previous_commit(clone: Path) -> None:
-    assert plan(clone) == ALWAYS
-    commit(clone.with_name("origin"), PAGE)
-    git(clone, "pull", "--ff-only")
-    assert plan(clone) == ALWAYS | {"pages"}
-
-
-@pytest.mark.parametrize("has_upstream", [True, False])
-def test_all_commits_of_a_branch_count(clone: Path, has_upstream: bool) -> None:
-    if not has_upstream:
-        git(clone, "switch", "--create", "topic")
-    commit(clone, PAGE, "README.md")
-    assert plan(clone) == ALWAYS | {"pages"}
-
-
-def test_ci_base_overrides_the_upstream(clone: Path) -> None:
-    assert plan(clone, CI_BASE="HEAD~2") == ALWAYS | {"pages"}
-
-
-def test_everything_runs_if_the_base_is_unknown(clone: Path) -> None:
-    assert plan(clone, CI_BASE="0" * 40) == ALL
-    git(clone.parent, "clone", "--depth=1", clone.as_uri(), "shallow")
-    assert plan(clone.with_name("shallow")) == ALL
+def test_everything_runs_once_and_then_only_the_fixed_stages():
+    assert run() == FIXED + OTHERS
+    assert run() == FIXED
 
 
 @pytest.mark.parametrize(
     ("path", "stages"),
-    [(PAGE, {"pages"}), ("tests/bench/bench_new.py", {"benchmarks"}), ("requirements.txt", ALL), ("statics", set())],
+    [
+        (SOURCE, OTHERS),
+        ("a/folder/that/no/stage/names.py", OTHERS),
+        ("tests/conftest.py", OTHERS),
+        ("tests/django/test_forms.py", OTHERS),
+        ("tests/django/test_not_imported.py", []),
+        ("tests/browser/test_new.py", ["pages"]),
+        ("docs/tutorial.md", ["clients"]),
+        ("docs/explanation/scale.md", []),
+    ],
 )
-def test_uncommitted_changes_count(clone: Path, path: str, stages: set[str]) -> None:
-    write(clone, path)
-    assert plan(clone) == ALWAYS | stages
+def test_a_change_makes_every_stage_due_that_does_not_ignore_it(path, stages):
+    run(*OTHERS)
+    write(path)
+    assert due() == set(stages)
 
 
-def test_a_file_that_leaves_a_watched_folder_counts(clone: Path) -> None:
-    git(clone, "mv", PAGE, "page.js")
-    assert plan(clone) == ALWAYS | {"pages"}
+@pytest.mark.parametrize("change", [Path.unlink, lambda path: path.rename("moved.py"), lambda path: path.chmod(0o755)])
+def test_deletions_names_and_modes_count(change):
+    run("pages")
+    change(Path(SOURCE))
+    assert "pages" in due()
 
 
-def test_named_stages_run_whatever_changed(clone: Path) -> None:
-    assert plan(clone, "hosts", "lint") == {"hosts", "lint"}
-    assert plan(clone, "all") == ALL
-    with pytest.raises(subprocess.CalledProcessError):
-        plan(clone, "host")
+def test_a_failed_stage_stays_due_even_if_it_passed_before():
+    run(*OTHERS)
+    assert run("pages", "hosts", passes=lambda stage: stage.name != "pages") == ["pages", "hosts"]
+    write("CONTRIBUTING.md")
+    assert due() == {"pages"}
+
+
+def test_a_partial_run_or_an_edit_during_the_run_records_nothing():
+    run("hosts", may_record=False)
+    run("pages", passes=lambda stage: write(SOURCE))
+    assert due() == set(OTHERS)
+    write(SOURCE, "first")
+    assert due() == set(OTHERS)
+
+
+def test_stages_beyond_the_budget_stay_due_and_are_first_in_the_next_run():
+    first = BY_NAME[OTHERS[0]]
+    assert run(budget_minutes=-1) == FIXED
+    assert run(budget_minutes=first.minutes) == [*FIXED, first.name]
+    assert Checkout().record_of(first).exists()
+    write(SOURCE)
+    assert run() == [*FIXED, *OTHERS[1:], first.name]
+
+
+def test_an_unknown_stage_is_rejected():
+    assert choose(["all"]) == list(STAGES)
+    with pytest.raises(SystemExit, match="unknown stage 'host'"):
+        choose(["host"])

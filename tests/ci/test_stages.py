@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.ci.stages import BY_NAME, PINS, ROOT, STAGES
+from tests.ci.stages import BY_NAME, ROOT, STAGES
 
 #: Collects all tests once. For each, prints the stages in which the hooks of conftest.py would collect and select it.
 _MEMBERSHIPS = """
@@ -56,10 +56,10 @@ def test_every_test_belongs_to_exactly_one_stage(stages_by_test: dict[str, str])
 def test_the_promises_are_checked_in_every_run(stages_by_test: dict[str, str], part: str) -> None:
     stages = {stage for test, stage in stages_by_test.items() if part in test}
     assert stages
-    assert stages <= {stage.name for stage in STAGES if not stage.watches}
+    assert stages <= {stage.name for stage in STAGES if stage.is_fixed}
 
 
 def test_every_path_of_a_stage_exists() -> None:
-    """After a renaming, a stage would otherwise miss its tests or its changes."""
-    paths = [*PINS, *(path for stage in BY_NAME.values() for path in (*stage.paths, *stage.watches))]
+    """After a renaming, a stage would otherwise miss its tests."""
+    paths = [path for stage in BY_NAME.values() for path in (*stage.paths, *stage.ignores)]
     assert [path for path in paths if not (ROOT / path).exists()] == []

@@ -17,8 +17,10 @@ from pathlib import Path
 from string import Template
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_DEBIAN = re.compile(r"debian:(\w+)-slim")
+_DEBIAN = re.compile(r"debian:([a-z]+)(-slim)?")
 _HOST_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+#: Of pip, uv and Bun.
+_CERTIFICATE_VARIABLES = ("PIP_CERT", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS")
 
 
 @dataclass
@@ -74,7 +76,7 @@ def build(dockerfile: str, context: Path, root: Path) -> Image:
                 for source in sources:
                     _copy(context / source, root / Path(image.workdir, target).relative_to("/"))
             case "RUN":
-                _run(image, rest)
+                run_step(image, rest)
             case "ENTRYPOINT":
                 image.entrypoint = json.loads(rest)
             case "CMD":
@@ -110,8 +112,8 @@ def _copy(source: Path, target: Path) -> None:
         shutil.copy(source, target)
 
 
-def _run(image: Image, script: str) -> None:
+def run_step(image: Image, script: str) -> None:
     """Run one step. Downloads use the host's proxy and certificates, which a company network may require."""
     proxies = {name: value for name, value in os.environ.items() if name.lower() in ("http_proxy", "https_proxy")}
-    environment = {**proxies, "PIP_CERT": "/etc/host-certificates.crt"}
+    environment = proxies | dict.fromkeys(_CERTIFICATE_VARIABLES, "/etc/host-certificates.crt")
     subprocess.run(isolated(image, image.root, ["sh", "-c", script], environment, "true"), check=True)

@@ -1,0 +1,64 @@
+"""Runs the stages of CI and records which passed. ``.ci/run`` calls this module after its set-up."""
+
+from __future__ import annotations
+
+import math
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Sequence
+
+from tests.ci.plan import Checkout, choose, due_stages
+from tests.ci.stages import Stage
+
+#: Of a run without arguments, including its set-up.
+DEFAULT_BUDGET_MINUTES = 60
+
+
+def run_stages(
+    stages: Iterable[Stage], execute: Callable[[Stage], bool], minutes_left: Callable[[], float], *, may_record: bool
+) -> list[Stage]:
+    """Execute the fixed stages and the others that fit in the time left. Return those that failed."""
+    failed = []
+    for stage in stages:
+        if not stage.is_fixed and stage.minutes > minutes_left():
+            continue
+        record = Checkout().record_of(stage)
+        if not execute(stage):
+            failed.append(stage)
+            record.unlink(missing_ok=True)
+        elif may_record and record == Checkout().record_of(stage):  # otherwise a file was edited meanwhile
+            record.parent.mkdir(parents=True, exist_ok=True)
+            record.touch()
+    return failed
+
+
+def _execute(stage: Stage) -> bool:
+    # By default, pytest deletes a run's temporary files three runs later, which takes half a minute.
+    options = f"--durations=25 -o tmp_path_retention_count=100 {os.environ.get('PYTEST_ADDOPTS', '')}"
+    command, began = stage.command or f"make test-{stage.name}", time.monotonic()
+    exit_code = subprocess.call(command, shell=True, env={**os.environ, "PYTEST_ADDOPTS": options})
+    print(f"== {stage.name} took {time.monotonic() - began:.0f} s", flush=True)
+    return exit_code == 0
+
+
+def main(setup_seconds: float, names: Sequence[str]) -> None:
+    began = time.monotonic() - setup_seconds
+    budget_minutes = math.inf if names else float(os.environ.get("CI_BUDGET_MINUTES") or DEFAULT_BUDGET_MINUTES)
+    failed = run_stages(
+        choose(names),
+        _execute,
+        lambda: budget_minutes - (time.monotonic() - began) / 60,
+        may_record=not (os.environ.get("PYTEST_ADDOPTS") or os.environ.get("ARGS")),  # these may deselect tests
+    )
+    with open(os.environ["NOT_TESTED_FILE"], encoding="utf-8") as lines:
+        sys.stdout.writelines(f"== not tested: {line}" for line in lines)
+    print(f"== everything took {time.monotonic() - began:.0f} s")
+    print("== still due:", " ".join(stage.name for stage in due_stages()) or "nothing", flush=True)
+    if failed:
+        sys.exit(f"== failed: {' '.join(stage.name for stage in failed)}")
+
+
+if __name__ == "__main__":
+    main(float(sys.argv[1]), sys.argv[2:])
