@@ -1,4 +1,4 @@
-"""The time from navigation to the first flame graph, on a warm server."""
+"""The requests before the first flame graph. ``make bench-ui`` measures how long they take."""
 
 from __future__ import annotations
 
@@ -8,23 +8,7 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import OpenPage
 from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore
-
-#: The target is half a second. The remainder allows for slow machines.
-BOUND_MS = 2000
-TRIES = 8
-
-
-@pytest.mark.alone
-def test_the_first_graph_appears_quickly(open_page: OpenPage) -> None:
-    times: list[float] = []
-    while len(times) < TRIES and (not times or min(times) > BOUND_MS):
-        page = open_page(is_own=True)
-        explore(page)
-        times.append(page.evaluate("performance.getEntriesByName('phlare-first-graph')[0].startTime"))
-    print("first graph after", [round(one) for one in times], "ms")
-    assert min(times) <= BOUND_MS
 
 
 def test_the_first_queries_are_sent_once_each_before_the_page_has_loaded(page: Page) -> None:

@@ -94,16 +94,20 @@ def test_a_slow_query_shows_its_elapsed_time_and_can_be_cancelled(page: Page) ->
     loaded(page)
 
 
-def test_a_superseded_response_is_not_shown(page: Page) -> None:
+def test_a_superseded_request_is_aborted_and_its_response_not_shown(page: Page) -> None:
     explore(page, query=CHECKOUT, type=CPU)
     held: list[Route] = []
-    page.route(re.compile(r"/api/v1/flamegraph\?.*catalog"), lambda route: held.append(route))
-    page.locator("#services .pick", has_text="catalog").click()
+    superseded = re.compile(r"/api/v1/flamegraph\?.*catalog")
+    page.route(superseded, lambda route: held.append(route))
+    with page.expect_request(superseded):
+        page.locator("#services .pick", has_text="catalog").click()
     has_status(page, "loading")
-    page.locator("#services .pick", has_text="billing").click()
+    with page.expect_event("requestfailed", lambda request: bool(superseded.search(request.url))) as aborted:
+        page.locator("#services .pick", has_text="billing").click()
+    assert aborted.value.failure == "net::ERR_ABORTED"
     loaded(page)
+    held[0].fulfill(response=page.request.get(held[0].request.url))
     expect(page.locator("#functions")).to_contain_text("sha256")
-    assert held
     assert page.title().startswith("billing")
 
 

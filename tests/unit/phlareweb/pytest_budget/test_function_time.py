@@ -6,7 +6,6 @@ import asyncio
 import inspect
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,10 +13,35 @@ from typing import Any
 
 import pytest
 
-from phlareweb.pytest_budget.function_time import cost_of_a_call, measured
+from phlareweb.pytest_budget import function_time
+from phlareweb.pytest_budget.function_time import measured
 
 #: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
+
+
+class WorkClock:
+    """A CPU clock that advances only when a function of this file spends a second."""
+
+    def __init__(self) -> None:
+        self._spenders: list[int] = []  # appending is thread-safe
+
+    def spend(self) -> None:
+        self._spenders.append(threading.get_ident())
+
+    def process_time(self) -> float:
+        return len(self._spenders)
+
+    def thread_time(self) -> float:
+        return self._spenders.count(threading.get_ident())
+
+
+CLOCK = WorkClock()
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(function_time, "time", CLOCK)
 
 
 def total(count: int, /, step: int = 1, *more: int, scale: int = 2, **others: int) -> int:
@@ -25,28 +49,34 @@ def total(count: int, /, step: int = 1, *more: int, scale: int = 2, **others: in
 
 
 def price(number: int, step: int) -> int:
+    CLOCK.spend()
     return number * step
 
 
 def fibonacci(number: int) -> int:
+    CLOCK.spend()
     return number if number < 2 else fibonacci(number - 1) + fibonacci(number - 2)
 
 
 def deep(depth: int) -> int:
+    CLOCK.spend()
     return depth and 1 + deep(depth - 1)
 
 
 def short() -> int:
+    CLOCK.spend()
     return sum(range(100))
 
 
 def rows(count: int) -> Iterator[int]:
     for number in range(count):
+        CLOCK.spend()
         got = yield sum(range(number))
         assert got is None
 
 
 def tree(depth: int) -> Iterator[int]:
+    CLOCK.spend()
     yield depth
     if depth:
         yield from tree(depth - 1)
@@ -108,40 +138,34 @@ WORK: dict[str, tuple[str, Callable[[], Any]]] = {
 
 
 def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
-    started = time.process_time()
+    started = CLOCK.process_time()
     result = work()
-    return time.process_time() - started, result
+    return CLOCK.process_time() - started, result
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
-def test_measured_function_takes_as_long_as_unmeasured(name: str, work: Callable[[], Any]) -> None:
-    found = []
-    for _ in range(10):  # other processes may disturb some attempts and change the CPU speed
-        cost, _ = cost_of_a_call()
-        usual, expected = seconds_of(work)
-        with measured([name]) as watches:
-            assert work() == expected
-        took = watches[name].seconds - cost * watches[name].calls
-        found.append((usual, took))
-        # Some of the work is outside the function, and the cost per call is known only to within 25 %.
-        if usual / 5 < took < 1.5 * usual + 0.002:
-            return
-    pytest.fail(f"usual and measured seconds: {found}")
+def test_all_of_a_functions_time_is_measured_once(name: str, work: Callable[[], Any]) -> None:
+    seconds, expected = seconds_of(work)
+    with measured([name]) as watches:
+        CLOCK.spend()
+        assert work() == expected
+        CLOCK.spend()
+    assert watches[name].seconds == seconds > 0
 
 
 def test_only_the_function_is_timed_even_when_it_raises() -> None:
     def fails() -> None:
-        sum(range(100_000))
+        CLOCK.spend()
         raise ValueError
 
     with measured(["fails", "absent"]) as watches:
         for _ in range(2):
             with pytest.raises(ValueError):
                 fails()
-            sum(range(3_000_000))
+            CLOCK.spend()
     assert watches["fails"].calls == 2
-    assert 0 < watches["fails"].seconds < 0.03
+    assert watches["fails"].seconds == 2
     assert watches["absent"].calls == 0
 
 
