@@ -7,7 +7,8 @@ seconds on any monotonic clock.
 from __future__ import annotations
 
 import ipaddress
-from collections import OrderedDict
+
+from cachetools import LRUCache
 
 #: Maximum number of tracked sources, at about 200 bytes each.
 MAX_SOURCES = 4096
@@ -42,8 +43,7 @@ class AttemptLimiter:
         """
         self._allowed = allowed
         self._period_seconds = period_seconds
-        self._max_sources = max_sources
-        self._counts: OrderedDict[str, tuple[float, int]] = OrderedDict()
+        self._counts: LRUCache[str, tuple[float, int]] = LRUCache(max_sources)
 
     def begin(self, source: str, now_seconds: float) -> float:
         """Count an attempt and return 0. If the source is over its limit, count nothing and return the
@@ -55,9 +55,6 @@ class AttemptLimiter:
         if count >= self._allowed:
             return began + self._period_seconds - now_seconds
         self._counts[source] = (began, count + 1)
-        self._counts.move_to_end(source)
-        if len(self._counts) > self._max_sources:
-            self._counts.popitem(last=False)
         return 0.0
 
     def succeeded(self, source: str) -> None:
@@ -83,8 +80,7 @@ class LogThrottle:
         """Create the throttle. ``most`` is the maximum number of entries per ``period_seconds`` across all clients."""
         self._period_seconds = period_seconds
         self._most = most
-        self._max_sources = max_sources
-        self._last: OrderedDict[str, tuple[float, int]] = OrderedDict()
+        self._last: LRUCache[str, tuple[float, int]] = LRUCache(max_sources)
         self._began = float("-inf")
         self._lines = 0
 
@@ -99,9 +95,6 @@ class LogThrottle:
             self._began, self._lines = now_seconds, 0
         is_due = now_seconds - logged_at >= self._period_seconds and self._lines < self._most
         self._last[source] = (now_seconds, 0) if is_due else (logged_at, suppressed + 1)
-        self._last.move_to_end(source)
-        if len(self._last) > self._max_sources:
-            self._last.popitem(last=False)
         if not is_due:
             return None
         self._lines += 1

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import threading
-from collections import Counter, OrderedDict, defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from functools import cache
 from typing import Final
+
+from cachetools import LRUCache
 
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.snapshots import RunningGroup
@@ -43,7 +45,7 @@ class DurationHistory:
     """Finds the limits of stuck calls. One per process: it caches the days that are over. Thread-safe."""
 
     def __init__(self) -> None:
-        self._days: OrderedDict[tuple[tuple[str, ...], _Key, int], _Periods] = OrderedDict()
+        self._days: LRUCache[tuple[tuple[str, ...], _Key, int], _Periods] = LRUCache(_MAX_CACHED)
         self._lock = threading.Lock()
 
     def limits(
@@ -86,8 +88,6 @@ class DurationHistory:
             days |= {key: read[key] for key in missing}
             with self._lock:
                 self._days.update({(tenants, key, end_ms): days[key] for key in missing})
-                while len(self._days) > _MAX_CACHED:
-                    self._days.popitem(last=False)
         return defaultdict(dict, days)
 
 
