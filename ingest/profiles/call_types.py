@@ -31,6 +31,8 @@ QUERY_DURATION: Final = ProfileType("sql", "duration", "nanoseconds", "", "")
 OUTGOING_CALLS: Final = ProfileType("outgoing", "requests", "count", "", "")
 OUTGOING_DURATION: Final = ProfileType("outgoing", "duration", "nanoseconds", "", "")
 OUTGOING_ERRORS: Final = ProfileType("outgoing", "errors", "count", "", "")
+#: Incoming requests. The only frame is a checksum of the name that they were addressed to.
+ADDRESSED_CALLS: Final = ProfileType("call_hosts", "addressed", "count", "", "")
 #: The calls whose time in a queue is known, and that time.
 QUEUED_CALLS: Final = ProfileType("call_queue", "queued", "count", "", "")
 QUEUE_TIME: Final = ProfileType("call_queue", "wait", "nanoseconds", "", "")
@@ -57,6 +59,7 @@ MAIN_COUNTS: Final = (
     SAMPLED_WALL,
     QUERIES,
     OUTGOING_CALLS,
+    ADDRESSED_CALLS,
     QUEUE_TIME,
     BACKLOG_WALL,
     STALL_TIME,

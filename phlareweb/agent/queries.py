@@ -1,4 +1,4 @@
-"""What ``count_query`` counts: SQL queries, outgoing calls and waits in a queue. All have a duration and a stack."""
+"""What ``count_query`` counts: SQL queries, outgoing calls, waits in a queue, and requests by host name."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import bucket_frame
 from phlareweb.agent.delivery.profiles import ProfileSchema, Stack
 
-SQL, OUTGOING, QUEUE = range(3)
+SQL, OUTGOING, QUEUE, INCOMING = range(4)
 #: The kind, the statement or destination, the number that it counts as, and how many of those failed.
 Tally: TypeAlias = tuple[int, str | None, int, int]
 #: One SQL query is just its statement, or None if statements are not sent.
@@ -27,6 +27,8 @@ def operation_samples(
 ) -> tuple[ProfileSchema, dict[Stack, list[int]]]:
     """Return the schema and the samples for equal operations of one stack."""
     kind, name, count, errors = operation if operation and isinstance(operation, tuple) else (SQL, operation, 1, 0)
+    if kind == INCOMING:
+        return schemas.CALL_HOSTS, {((str(name), "", 0),): [count * len(durations_ns)]}
     if kind == QUEUE:
         buckets: dict[Stack, list[int]] = {}
         for duration_ns in durations_ns:

@@ -44,6 +44,8 @@ RUNS = ProfileSchema(
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), ("errors", _COUNT)))
 CALL_QUEUE = ProfileSchema("call_queue", (("queued", _COUNT), ("wait", _NS)))
+#: Requests by the checksum of their ``Host`` header.
+CALL_HOSTS = ProfileSchema("call_hosts", (("addressed", _COUNT),))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))

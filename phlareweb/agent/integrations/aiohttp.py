@@ -6,6 +6,7 @@ import sys
 from functools import wraps
 from typing import Any
 
+from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
@@ -19,6 +20,7 @@ def _hook_protocol(profiler: ProcessProfiler, module: Any) -> None:
 
     @wraps(handle)
     async def handle_request(handler: Any, request: Any, *arguments: Any, **keywords: Any) -> Any:
+        count_host(profiler, request.headers.get("Host"))
         running = RunningRequest(profiler, request.method)
         if header := request.headers.get("X-Request-Start"):
             count_request_wait(profiler, header)

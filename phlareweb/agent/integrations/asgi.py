@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any
 
+from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import (
     EVENT_STREAM_TYPES,
@@ -39,6 +40,8 @@ def asgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
         kind = scope.get("type")
         if kind not in ("http", "websocket") or ((outer := running_request()) and outer.continues_in(scope)):
             return await original(application, scope, receive, send)
+        if not outer:
+            count_host(profiler, scope.get("headers"))
         request = _AsgiRequest(profiler, scope.get("method", "GET"), scope)
         request.server_receive, request.server_send, request.has_client_left = receive, send, False
         if kind == "websocket":

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import wraps
 from typing import Any
 
+from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import INVALID_RESPONSE, RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
@@ -18,6 +19,8 @@ def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
     def serve(application: Any, environ: Any, start_response: Any) -> Any:
         if (outer := running_request()) and outer.continues_in(environ):
             return original(application, environ, start_response)
+        if not outer:
+            count_host(profiler, environ.get("HTTP_HOST"))
         request = RunningRequest(profiler, environ.get("REQUEST_METHOD"), environ)
         if "HTTP_X_REQUEST_START" in environ and not outer:
             count_request_wait(profiler, environ["HTTP_X_REQUEST_START"])
