@@ -114,6 +114,7 @@ def _figures(calls: _Document, baseline: _Document | None) -> str:
             "calls": str(round(side["count"])),
             "mean": _duration(side["duration_ns"]),
             "p95": _duration(side["p95_ns"]),
+            **({} if calls.get("queue_ns") is None else {"in the queue": _duration(side["queue_ns"])}),
             "failed": _UNKNOWN if rate is None else _percent(rate),
             "queries": _UNKNOWN if queries is None else _number(queries),
         }

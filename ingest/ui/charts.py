@@ -7,6 +7,7 @@ import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from statistics import fmean
 from typing import Any, Final
 
 from django.utils import timezone
@@ -46,8 +47,16 @@ class TimeCharts:
         return {"title": title, "names": list(lines), "data": json.dumps(data, separators=(",", ":"))}
 
     def rate(self, timeline: CallTimeline) -> dict[str, Any]:
-        """Chart the calls per second."""
-        return self.chart("Calls per second", {"": [per_ms * MS_PER_SECOND for per_ms in timeline.per_ms(CALLS)]})
+        """Chart the calls per second, or per minute if there is less than one per second."""
+        rates = timeline.per_ms(CALLS)
+        is_low = MS_PER_SECOND * fmean(rates) < 1
+        unit, unit_ms = ("minute", MS_PER_MINUTE) if is_low else ("second", MS_PER_SECOND)
+        return self.chart(f"Calls per {unit}", {"": [per_ms * unit_ms for per_ms in rates]})
+
+    def queue_time(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
+        """Chart the mean time in the queue."""
+        means = [summary.mean_or_none(Measure.QUEUE_TIME) for summary in steps]
+        return self.chart("In the queue", {"mean": means}, "nanoseconds")
 
     def durations(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
         """Chart percentiles of the duration, or its mean if the profiler sends no histogram."""

@@ -40,6 +40,8 @@ _FIGURES: Final = {"calls": "Calls", "mean": "Mean", "p50": "p50", "p95": "p95",
     for measure in measures_of(MeasureKind.DELAY, MeasureKind.OUTCOME, MeasureKind.COUNT)
 }
 _MAX_FAILURES: Final = 10
+#: A time is coloured if it is this many times the baseline's.
+_MIN_SLOWDOWN: Final = 2
 #: Few services have these, so they get no dash.
 _SHOWN_IF_KNOWN: Final = {MEASURE_TABLE[measure].figure for measure in measures_of(MeasureKind.DELAY)}
 
@@ -73,15 +75,18 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     )
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
+    slowdowns = _slowdowns(stats, earlier)
     if charts := scope.charts():
         if charts.grid != TimeGrid.of(scope.service):
             timeline = CallTimeline(page.reader, all_releases, charts.grid, measures)
         second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
         context["charts"] = [charts.durations(timeline.steps), second]
+        if stats.measured_calls(Measure.QUEUE_TIME):
+            context["charts"].append(charts.queue_time(timeline.steps))
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
     return context | {
         "figures": [
-            (name, title, figures[name], earlier_figures.get(name))
+            (name, title, figures[name], earlier_figures.get(name), slowdowns.get(name))
             for name, title in _FIGURES.items()
             if name not in _SHOWN_IF_KNOWN or figures[name] != UNKNOWN
         ],
@@ -97,6 +102,15 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         "alert_address": page.link("/alerts", alert),
         **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before, stats, earlier)),
     }
+
+
+def _slowdowns(now: CallSummary, before: CallSummary) -> dict[str, str]:
+    """Return the factor of each time that has multiplied. p99 is left out, because a single call can set it."""
+    times = {"p50": (now.median_ns, before.median_ns), "p95": (now.p95_ns, before.p95_ns)}
+    for measure in (Measure.DURATION, Measure.QUEUE_TIME):
+        times[MEASURE_TABLE[measure].figure] = now.mean_or_none(measure), before.mean_or_none(measure)
+    factors = {name: now_ns / before_ns for name, (now_ns, before_ns) in times.items() if now_ns and before_ns}
+    return {name: shown_number(round(factor, 1)) for name, factor in factors.items() if factor >= _MIN_SLOWDOWN}
 
 
 def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> dict[str, str] | None:
@@ -121,7 +135,7 @@ def _table(
         lambda: breakdowns(scope, sel, stats, before, earlier),
         lambda: read_upgrades(reader.querier, reader.log, before, sel) if before else (),
     )
-    titles = scope.subject or "Per call", scope.baseline
+    titles = scope.subject or "Per call", scope.baseline_label
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, upgrades=upgrades)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}

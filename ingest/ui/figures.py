@@ -49,6 +49,14 @@ def shown_number(value: float | None) -> str:
     return "< 0.001" if 0 < value < 0.001 else f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
+def shown_rate(per_second: float | None) -> str:
+    """Format a rate in the shortest unit of time in which something happens at least once."""
+    if not per_second:
+        return shown_number(per_second)
+    unit, seconds = ("s", 1) if per_second >= 1 else ("min", 60) if 60 * per_second >= 1 else ("h", 3600)
+    return f"{shown_number(per_second * seconds)}/{unit}"
+
+
 def sign_of(change: float) -> str:
     """Return the sign to put before the size of a change."""
     return _MINUS if change < 0 else "+"

@@ -109,7 +109,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
         return context | {"endpoints": endpoint_rows(scope)}
-    table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline))
+    table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline_label))
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return context | {
         "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
@@ -125,12 +125,16 @@ def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
         return
     # Without histograms, the chart shows the mean duration.
     measures = [Measure.FAILURES if stats.measured_calls(Measure.FAILURES) else Measure.DURATION]
+    if stats.measured_calls(Measure.QUEUE_TIME):
+        measures.append(Measure.QUEUE_TIME)
     timeline = CallTimeline(scope.page.reader, scope.whole, charts.grid, measures, only_latency=True)
     steps = timeline.steps
     if stats.calls:
         yield charts.rate(timeline)
     if stats.total(Measure.DURATION):
         yield charts.durations(steps)
+    if Measure.QUEUE_TIME in measures:
+        yield charts.queue_time(steps)
     if stats.measured_calls(Measure.FAILURES):
         yield charts.failures(steps)
     per_ms = timeline.per_ms(kind)

@@ -34,6 +34,11 @@ class ServiceScope(ComparedService):
         page.notices += compared.notices
         return cls(**vars(compared), page=page)
 
+    @property
+    def baseline_label(self) -> str:
+        """The baseline in a heading or legend. The page's selector has its full title."""
+        return self.baseline_release or (self.baseline and self.baseline_name.removeprefix("@"))
+
     def link(self, path: str = "/service", **parameters: object) -> str:
         """Return the URL of a page about the same service and releases."""
         chosen = {name: self.page.given.get(name) for name in ("service", "release", "baseline")}
@@ -75,6 +80,7 @@ class ServiceScope(ComparedService):
             "release": self.release,
             "releases": names,
             "baseline": self.baseline,
+            "baseline_label": self.baseline_label,
             "baseline_name": self.baseline_name,
             "is_release_baseline": bool(self.baseline_release),
             "subject": self.subject,

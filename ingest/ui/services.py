@@ -2,28 +2,33 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.thresholds import RELEASE_MINUTES
-from ingest.insights.service_stats.services import ServiceSummary, read_services, with_calls
-from ingest.insights.service_stats.timelines import TimeGrid
+from ingest.insights.service_stats.pulse import RECENT_MINUTES, Pulse, Trends, read_averages, read_recent, read_trends
+from ingest.insights.service_stats.services import ServiceSummary, read_services
+from ingest.profiles.call_types import CALLS
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_number
+from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_rate
 from ingest.ui.fleet import FleetPage
 
+#: The top of a sparkline of failures is at least this share, so that one failure in a thousand looks small.
+_MIN_FAILURE_SCALE: Final = 0.1
 #: The figure by which each order sorts, largest first. Equal figures are sorted by name.
-_ORDERS: Final[dict[str, Callable[[ServiceSummary], float | None]]] = {
-    "name": lambda _: 0,
-    "calls": lambda one: one.calls_per_second,
-    "p95": lambda one: one.summary(one.current.value).histogram.quantile(0.95),
-    "failed": lambda one: one.summary(one.current.value).mean_or_none(Measure.FAILURES),
-    "cores": lambda one: None if one.has_stopped else one.cores,
-    "memory": lambda one: one.memory,
+_ORDERS: Final[dict[str, Callable[[ServiceSummary, Pulse], float | None]]] = {
+    "name": lambda *_: 0,
+    "calls": lambda _, pulse: pulse.calls_per_second,
+    "p95": lambda _, pulse: pulse.calls.p95_ns,
+    "failed": lambda _, pulse: pulse.calls.mean_or_none(Measure.FAILURES),
+    "cores": lambda service, pulse: None if service.has_stopped else pulse.cores,
+    "memory": lambda service, _: service.memory,
 }
 #: A service's further findings are folded away, so that the worst services fit on one screen.
 _MAX_OPEN_FINDINGS: Final = 3
@@ -31,10 +36,14 @@ _MAX_OPEN_FINDINGS: Final = 3
 
 def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     """Return the context of the table. Unless the user sorts it, services are in the order of their worst findings."""
-    services = with_calls(page.reader, page.selection, read_services(page.reader, page.selection), by_handler=False)
+    reader, sel, is_live = page.reader, page.selection, page.given.get("until", "now") == "now"
+    services, read_pulses = read_services(reader, sel), read_recent if is_live else read_averages
+    pulses, trends = reader.querier.both(
+        lambda: read_pulses(reader, sel, services), lambda: read_trends(reader, sel, services)
+    )
     order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
     figure = _ORDERS.get(order, _ORDERS["cores"])
-    services.sort(key=lambda service: (-(figure(service) or 0), service.name.casefold()))
+    services.sort(key=lambda service: (-(figure(service, pulses[service.name]) or 0), service.name.casefold()))
     by_service: dict[str, list[Mapping[str, Any]]] = {}
     for finding in findings:
         if finding["service"]:
@@ -43,11 +52,15 @@ def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dic
         ranks = {name: rank for rank, name in enumerate(by_service)}
         services.sort(key=lambda service: ranks.get(service.name, len(ranks)))
         order = "" if any(service.name in ranks for service in services) else "cores"
-    rows = [_row(page, service) | _folded(by_service.get(service.name, [])) for service in services]
+    rows = [
+        _row(page, service, pulses[service.name], trends[service.name]) | _folded(by_service.get(service.name, []))
+        for service in services
+    ]
     return {
         "rows": rows,
         "young": [row for row, service in zip(rows, services, strict=True) if _is_young(service)],
-        "has_calls": any(service.summary("").calls for service in services),
+        "has_calls": any(CALLS in service.types.every for service in services),
+        "recent_minutes": RECENT_MINUTES if is_live else None,
         "order": order,
         "size": sparklines.VIEW_BOX,
         "week_address": page.link("/overview", {"from": "now-7d"}),
@@ -58,47 +71,49 @@ def _folded(findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     return {"findings": findings[:_MAX_OPEN_FINDINGS], "further_findings": findings[_MAX_OPEN_FINDINGS:]}
 
 
-def service_figures(one: ServiceSummary, release: str) -> dict[str, Any]:
-    """Format the figures that the home page and the service page share."""
-    rollback = one.current.rollback
+def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None = None) -> dict[str, Any]:
+    """Format the figures that the home page and the service page share. By default, they cover the whole range."""
+    pulse = pulse or Pulse(service.summary(release), service.calls_per_second, service.cores)
+    rollback = service.current.rollback
     return {
-        **call_figures(one.summary(release)),
-        "is_failing": bool(one.summary(release).total(Measure.FAILURES)),
-        "rate": shown_number(one.calls_per_second),
-        "cores": shown_cores(one.cores),
-        "memory": shown_bytes(one.memory),
-        "is_heap": one.types.heap is not None and one.types.memory == one.types.heap,
-        "last_seen": as_datetime(one.end_ms) if one.has_stopped else None,
+        **call_figures(pulse.calls),
+        "is_failing": bool(pulse.calls.total(Measure.FAILURES)),
+        "rate": shown_rate(pulse.calls_per_second),
+        "cores": shown_cores(pulse.cores),
+        "memory": shown_bytes(service.memory),
+        "is_heap": service.types.heap is not None and service.types.memory == service.types.heap,
+        "last_seen": as_datetime(service.end_ms) if service.has_stopped else None,
         "withdrawn": rollback.withdrawn if rollback else "",
-        "released": next((as_datetime(at_ms) for at_ms, name in one.deployments if name == release), None),
+        "released": next((as_datetime(at_ms) for at_ms, name in service.deployments if name == release), None),
     }
 
 
-def _row(page: FleetPage, one: ServiceSummary) -> dict[str, Any]:
-    text = f"{one.name} {one.current.value}"
+def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends) -> dict[str, Any]:
+    text = f"{service.name} {service.current.value}"
     return {
-        **service_figures(one, one.current.value),
-        "name": one.name,
-        "release": one.current.value,
+        **service_figures(service, service.current.value, pulse),
+        "name": service.name,
+        "release": service.current.value,
         "text": text,
         "is_hidden": page.hides(text),
-        "address": page.onward("/service", service=one.name),
-        "release_address": page.onward("/service", service=one.name, tab="releases"),
-        "memory_address": page.onward("/service", service=one.name, tab="memory") if one.memory else "",
-        "line": "" if one.cores is None else _cpu_line(one),
+        "address": page.onward("/service", service=service.name),
+        "release_address": page.onward("/service", service=service.name, tab="releases"),
+        "memory_address": page.onward("/service", service=service.name, tab="memory") if service.memory else "",
+        "trends": {
+            "calls": _sparkline(trends.calls),
+            "duration": _sparkline(trends.mean_duration),
+            "failures": _sparkline(trends.failure_ratio, _MIN_FAILURE_SCALE),
+            "cpu": _sparkline(trends.cpu),
+        },
     }
 
 
-def _is_young(one: ServiceSummary) -> bool:
+def _is_young(service: ServiceSummary) -> bool:
     """Return whether the current release has run too briefly for the findings to cover it."""
-    since_ms = one.end_ms - RELEASE_MINUTES * MS_PER_MINUTE
-    return not one.current.rollback and any(at > since_ms and name == one.current.value for at, name in one.deployments)
+    since_ms, current = service.end_ms - RELEASE_MINUTES * MS_PER_MINUTE, service.current
+    return not current.rollback and any(at > since_ms and name == current.value for at, name in service.deployments)
 
 
-def _cpu_line(one: ServiceSummary) -> str:
-    """Draw the CPU time from the steps that were already read, spreading each evenly over its length."""
-    grid, steps = TimeGrid.of(one), one.activity.totals
-    ends = np.cumsum([total for _, total in steps], dtype=np.float64)
-    times, sums = np.ravel([step for step, _ in steps]), np.repeat(np.append(0, ends), 2)[1:-1]
-    values = np.diff(np.interp(grid.start_ms + grid.step_ms * np.arange(grid.steps + 1), times, sums))
-    return sparklines.line(values.tolist(), values.max(initial=0))
+def _sparkline(values: NDArray[np.float64], min_top: float = 0.0) -> str:
+    top = float(np.nanmax(values, initial=min_top))
+    return sparklines.line([None if math.isnan(value) else value for value in values.tolist()], top) if top else ""

@@ -44,9 +44,12 @@ class ServiceChart extends MetricStrip {
   }
 }
 
-/** Draw the page's charts. `onzoom({from, until})` gets the range that the user selects. */
+let charts = [];
+
+/** Draw the page's charts, in place of any earlier ones. `onzoom({from, until})` gets the range that the user selects. */
 export function drawCharts(onzoom) {
-  const charts = [...document.querySelectorAll('[data-chart]')].map((figure, at) => new ServiceChart(figure, {
+  for (const chart of charts) chart.removal.abort();
+  charts = [...document.querySelectorAll('[data-chart]')].map((figure, at) => new ServiceChart(figure, {
     onzoom,
     onselect() {},
     onpoint: (index) => { for (const chart of charts) chart.follow(charts[at].times[index]); },

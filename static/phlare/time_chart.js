@@ -19,7 +19,9 @@ export class TimeChart {
     this.canvas = host.querySelector('canvas');
     this.context = this.canvas.getContext('2d');
     new ResizeObserver(() => this.queue()).observe(host);
-    document.addEventListener('themechange', () => this.draw()); // at once: the page may be about to be printed
+    this.removal = new AbortController(); // the document's listener would keep a removed chart alive
+    // Drawn at once, because the page may be about to be printed.
+    document.addEventListener('themechange', () => this.draw(), { signal: this.removal.signal });
     const on = (name, listener) => this.canvas.addEventListener(name, listener);
     on('pointerdown', (event) => {
       if (event.button || this.isBlank()) return;

@@ -25,7 +25,7 @@ PATIENCE_SECONDS = 400
 #: Services are checked one by one, so another service's finding of the same kind may be listed earlier.
 FINDINGS = (
     "ingester-1 stores no pushes",
-    "SlowTaxes fires",
+    "SlowTaxes is firing",
     "checkout 1.5.0 got slower",
     "Memory of sessions-a",
     "Profiles of billing are rejected",
@@ -109,9 +109,9 @@ def test_a_leaking_pod_leads_to_the_allocating_function_on_a_phone(open_page: Op
 
 
 def test_an_alert_leads_to_the_profiles_of_that_time(first_page: Page) -> None:
-    since = first_page.locator(".finding", has_text="SlowTaxes fires").locator("time").get_attribute("datetime")
+    since = first_page.locator(".finding", has_text="SlowTaxes is firing").locator("time").get_attribute("datetime")
     fired = datetime.fromisoformat(since or "")
-    first_page.get_by_role("link", name="SlowTaxes fires").click()
+    first_page.get_by_role("link", name="SlowTaxes is firing").click()
     expect(first_page.locator("#status")).to_have_attribute("data-state", "loaded")
     expect(first_page.locator("#functions")).to_contain_text("load_tax_rate")
     has_state(first_page, query='service_name="checkout"')

@@ -87,7 +87,7 @@ def test_the_finding_leads_to_the_line_and_then_to_the_host(open_page, incident)
     expect(page.locator("#outlier")).to_contain_text("The host web-2 is slower")
     check_layout(page, "incident-endpoint")
     page.get_by_role("link", name="Compare it with the others").click()
-    expect(page.locator(".line-head")).to_contain_text("web-2every other host")
+    expect(page.locator(".line-head")).to_contain_text("web-2others")
 
 
 def test_dragging_over_a_bump_compares_it_with_the_time_before(open_page, incident):
@@ -107,6 +107,32 @@ def test_dragging_over_a_bump_compares_it_with_the_time_before(open_page, incide
     assert since_ms < int(chosen["from"]) < int(chosen["until"]) <= since_ms + SLOW_MINUTES * MINUTE_MS
     expect(page.get_by_label("Compare with")).to_have_value("@before")
     expect(page.locator("#since")).to_have_text("Against the time before")
+
+
+def test_a_link_to_a_line_shows_the_title_and_the_slowdown(open_page, incident):
+    cluster, since_ms = incident
+    page = open_page(port=cluster.port, size=(1440, 700))
+    page.goto(f"/endpoint?service=shop&route=/order&method=POST&baseline=@before&from={since_ms}&line=views.py:20")
+    expect(page.locator("[data-figure=mean]")).to_have_class("failing")
+    expect(page.locator("h1")).to_be_in_viewport(ratio=1)
+    assert page.locator("main").inner_text().count("the time before") == 1
+
+
+def test_a_refresh_keeps_the_readers_place(open_page, incident):
+    page = open_page(port=incident[0].port, size=(1440, 400), is_own=True)
+    page.clock.install()
+    page.goto("/endpoint?service=shop&route=/order&method=POST")
+    row = page.locator("#breakdown details").nth(1)
+    row.locator("summary").click()
+    place = row.bounding_box()["y"]
+    page.locator("#breakdown").evaluate("table => table.classList.add('replaced')")
+    page.clock.fast_forward(61_000)
+    expect(page.locator(".replaced")).to_have_count(0, timeout=30_000)
+    expect(row).to_have_attribute("open", "")
+    expect(row.locator("summary")).to_be_focused()
+    assert page.evaluate("scrollY") > 0
+    assert row.bounding_box()["y"] == pytest.approx(place, abs=1)
+    expect(page.get_by_role("slider", name="Duration")).not_to_have_attribute("aria-valuemax", "0")
 
 
 def test_the_command_line_names_the_same_line_and_host(incident):

@@ -26,7 +26,7 @@ from ingest.api.mcp.history import FunctionHistory, function_history
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
 from ingest.api.mcp.process_state import ProcessStateArguments, process_deaths, running_calls, script_runs
 from ingest.api.mcp.services import ListServices, list_services
-from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder
+from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder, shown
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.units import no_count, parse_count
 
@@ -230,7 +230,9 @@ def _plain(name: str, value: Any, is_count: bool) -> Any:
 
 
 def _failure(text: str) -> dict[str, Any]:
-    return _result(text.encode("utf-8", "replace")[:DEFAULT_BYTES].decode("utf-8", "ignore"), is_error=True)
+    """Return an error. It is escaped like a result, because it may quote names from profiles."""
+    escaped = shown(text[:DEFAULT_BYTES], DEFAULT_BYTES)
+    return _result(escaped.encode()[:DEFAULT_BYTES].decode("utf-8", "ignore"), is_error=True)
 
 
 def _result(text: str, is_error: bool = False) -> dict[str, Any]:

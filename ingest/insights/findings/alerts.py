@@ -93,8 +93,8 @@ def _up_to_date(chart: Sparkline | None, alert: Alert) -> Sparkline | None:
 def _text(name: str, alerts: Sequence[Alert]) -> str:
     summary, *others = ("".join(piece.text for piece in alert.summary) for alert in alerts)
     if any(other != summary for other in others) and summary:
-        return f"{name} fires: {summary} (and {len(others)} more)"
-    text = f"{name} fires ({len(alerts)} alerts)" if others else f"{name} fires"
+        return f"The alert {name} is firing: {summary} (and {len(others)} more)"
+    text = f"The alert {name} is firing ({len(alerts)} alerts)" if others else f"The alert {name} is firing"
     return f"{text}: {summary}" if summary else text
 
 

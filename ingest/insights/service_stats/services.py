@@ -31,7 +31,7 @@ _RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
 #: A service has stopped if it has sent no profile for this long, and for twice its usual interval.
 _STOPPED_MS: Final = 5 * MS_PER_MINUTE
 #: The length of a shorter period is too uncertain for a rate.
-_MIN_PERIOD_MS: Final = 20 * MS_PER_SECOND
+MIN_PERIOD_MS: Final = 20 * MS_PER_SECOND
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ class ServiceSummary:
         return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
 
     def _per_ms(self, total: float) -> float | None:
-        return total / self.run_ms if self.run_ms >= _MIN_PERIOD_MS else None
+        return total / self.run_ms if self.run_ms >= MIN_PERIOD_MS else None
 
 
 def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:

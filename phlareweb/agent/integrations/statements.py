@@ -73,6 +73,7 @@ _BEFORE_BARE_VALUE = (
     r"(?:\b(?:identified|set)|password|secret|token|credentials?|(?<!primary )(?<!foreign )key)\b)(?! ?\Z)"
 )
 #: Applied in this order to a statement that has no literals left.
+_ROW_LOCK = r"(?i) for (?:no key )?(?:update|(?:key )?share)\b(?=[^()]{0,200}\Z)"
 _SIMPLIFICATIONS = (
     (r"(?i)\b(savepoint) \S+", r"\1 ?"),  # generated names
     (r"([(\[,=<>] ?)[-+]\?", r"\1?"),
@@ -97,8 +98,23 @@ def normalise_statement(text: str, dialect: str, has_failed: bool = False) -> st
         statement, is_cut = statement[:end].rstrip(), True
     for pattern, replacement in _SIMPLIFICATIONS:
         statement = re.sub(pattern, replacement, statement)
+    if len(statement) > MAX_STATEMENT_LENGTH:
+        statement = _without_columns(statement)
     if is_cut or len(statement) > MAX_STATEMENT_LENGTH:
-        return f"{statement[: MAX_STATEMENT_LENGTH - 4]} ...".lstrip()
+        lock = re.search(_ROW_LOCK, statement)
+        body, ending = (statement[: lock.start()], f" ...{lock[0]}") if lock and not is_cut else (statement, " ...")
+        return f"{body[: MAX_STATEMENT_LENGTH - len(ending)]}{ending}".lstrip()
+    return statement
+
+
+def _without_columns(statement: str) -> str:
+    """Return a SELECT statement without its columns, and any other statement unchanged."""
+    verb, depth = statement.partition(" ")[0], 0
+    for token in re.finditer(r"(?i)[()]| from ", statement) if verb.lower() == "select" else ():
+        if token[0] in "()":
+            depth += 1 if token[0] == "(" else -1
+        elif not depth:
+            return f"{verb} ...{statement[token.start() :]}"
     return statement
 
 

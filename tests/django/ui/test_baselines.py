@@ -72,14 +72,14 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         assert list(map(milliseconds, means.groups())) == pytest.approx([fmean(slow) / 1e6, fmean(others) / 1e6], 0.01)
         link = dict(parse_qsl(urlsplit(unescape(re.search(r'href="([^"]+)">Compare it with', html)[1])).query))
         cases = (
-            ({**ORDER, "baseline": "@before"}, others + slow, before, "the time before"),
-            ({**ORDER, "baseline": "@yesterday"}, others + slow, yesterday, "the day before"),
-            (link, slow, others, "every other host"),
+            ({**ORDER, "baseline": "@before"}, others + slow, before, "before"),
+            ({**ORDER, "baseline": "@yesterday"}, others + slow, yesterday, "yesterday"),
+            (link, slow, others, "in others"),
         )
         for parameters, durations, baseline, title in cases:
             html = page("/endpoint", **parameters)
             assert milliseconds(figures(html)["mean"]) == pytest.approx(fmean(durations) / 1e6, 0.01)
-            earlier = re.search(f"Mean .+? ms (.+?) in {title}", text_of(html))[1]
+            earlier = re.search(f"Mean .+? ms (.+?) {title}", text_of(html))[1]
             assert milliseconds(earlier) == pytest.approx(fmean(baseline) / 1e6, 0.01)
             assert "views.py:20" in open_row(html)
             shown = figures(html)

@@ -123,7 +123,7 @@ def test_every_figure_is_true_and_the_same_on_each_page_that_shows_it(page: GetP
     cores = (10 * 0.3 + 15 * 1.8) / 1200
     for start in (START_MS, END_MS - 7 * DAY_MS):
         home = figures(page("/overview", start), "shop 1.5")
-        assert home == {"rate": "1.25", "p95": home["p95"], "failed": "10.0 %", "cores": "0.025", "memory": "150 MiB"}
+        assert home == {"rate": "1.25/s", "p95": home["p95"], "failed": "10.0 %", "cores": "0.025", "memory": "150 MiB"}
     assert float(home["p95"].removesuffix(" ms")) == pytest.approx(100, rel=0.05)
     service, endpoint = page("/service", service="shop"), figures(page("/endpoint", **BOOKS))
     assert home.items() <= figures(service).items()
@@ -229,7 +229,9 @@ def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_fo
         lines = list(line_table_lines(json.loads(deployment.get("/api/v1/lines", {**TIMES, "service": "shop"}))))
 
     assert figures(html).items() >= {"mean": "120 ms", "queue": "2 s", "outgoing": "12"}.items()
-    assert "Outgoing calls 12 \N{EN DASH} in 1.4" in text_of(html)
+    assert 'data-figure="outgoing">12</dd></div>' in html  # without a baseline
+    assert "in the queue 2 s (was \N{EN DASH})" in lines[1]
+    assert ["<b>In the queue</b>" in page for page in (html, service, plain)] == [True, True, False]
     assert figures(service, f"GET {ROUTE}").items() >= {"queue": "2 s", "outgoing": "12"}.items()
     assert "views.py:14 N+1: 12 outgoing calls waiting for outgoing calls 90 ms" in line_rows(html)[0]
     assert "views.py:16 1 query SQL 20 ms CPU 10 ms 30 ms" in line_rows(html)[1]

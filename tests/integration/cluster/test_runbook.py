@@ -202,9 +202,10 @@ def merges_fail(scene: Scene, alert: Watched) -> None:
         moved = (block / "profiles.parquet").rename(scene.cluster.data_dir / "kept")
     alert.fires()
     assert block.name in alert.type(1)
-    moved.rename(block / "profiles.parquet")
-    # The worker's own check of damaged blocks may have released the job first.
-    assert re.search(r"(1 job|0 jobs) will be planned again", alert.type())
+    # Before the repair, only the command can release the job. Afterwards, the worker's check of damaged blocks would.
+    with scene.cluster.halted("beat"):
+        assert "1 job will be planned again" in alert.type()
+        moved.rename(block / "profiles.parquet")
     alert.ends()
 
 

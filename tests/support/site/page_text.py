@@ -15,7 +15,7 @@ def figures(page: str, row: str = "") -> dict[str, str]:
     """Return the key figures of a page, or the figures of the table row whose filter text is ``row``."""
     start, end = (f'<tr data-text="{escape(row)}"', "</tr>") if row else ('<dl class="key-figures', "</dl>")
     part = page[page.index(start) :].partition(end)[0]
-    return {name: text_of(value) for name, value in re.findall(r'data-figure="(\w+)"[^>]*>(.*?)</(?:td|dd)>', part)}
+    return {name: text_of(value) for name, value in re.findall(r'(?s)data-figure="(\w+)"[^>]*>(.*?)</(?:td|dd)>', part)}
 
 
 def line_rows(page: str) -> list[str]:

@@ -62,15 +62,22 @@ def test_rules_are_ordered_by_status_then_by_severity() -> None:
 
 def test_a_finding_lists_the_labels_that_differ() -> None:
     (found,) = findings(pods(8))
-    assert (found.text, found.severity) == ("Memory fires (8 alerts): too high", "warning")
+    assert (found.text, found.severity) == ("The alert Memory is firing (8 alerts): too high", "warning")
     assert found.details == (*(f"pod=p{n}" for n in range(6)), "and 2 more")
     (found,) = findings([alert("Slow", summary=f"{name} is slow", service_name=name) for name in "ab"])
-    assert (found.text, found.path) == ("Slow fires: a is slow (and 1 more)", f"/alerts?rule={found.subject}")
+    assert (found.text, found.path) == (
+        "The alert Slow is firing: a is slow (and 1 more)",
+        f"/alerts?rule={found.subject}",
+    )
 
 
 def test_a_single_alert_shows_its_labels_and_leads_to_the_profiles_of_its_service() -> None:
     (found,) = findings([alert("Slow", summary="tax takes 40 %", service_name="shop")], may_silence=False)
-    assert (found.text, found.since_ms, found.details) == ("Slow fires: tax takes 40 %", 2000, ("service_name=shop",))
+    assert (found.text, found.since_ms, found.details) == (
+        "The alert Slow is firing: tax takes 40 %",
+        2000,
+        ("service_name=shop",),
+    )
     assert found.path.startswith("/explore?query=%7Bservice_name%3D%22shop")
     assert [link.text for link in found.more] == ["Details"]
 
