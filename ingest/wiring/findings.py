@@ -20,6 +20,7 @@ from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.inbox.types import METRICS_PUSH, HourCount, Row
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.alerts import alert_subject, charted_quantity, of_alerts
+from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.current import of_inbox, of_server
 from ingest.insights.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
 from ingest.insights.findings.process_state import judge_process_state
@@ -35,6 +36,7 @@ from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_comparer, get_duration_history, get_metrics
+from ingest.wiring.once import once
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
 
 log = structlog.get_logger(__name__)
@@ -109,7 +111,7 @@ def _tried(tenant: str, state: FindingsState, monotonic: Callable[[], float]) ->
         found = _judged(tenant, state, now_ms, monotonic)
     except (QueryRejectedError, UnavailableError) as error:
         log.warning("attention_not_judged", tenant=tenant, problem=str(error))
-        found = msgspec.structs.replace(state, problem=str(error), is_behind=False)
+        found = msgspec.structs.replace(state, problem=str(error), is_behind=False, suspects=())
     return msgspec.structs.replace(found, tried_ms=now_ms)
 
 
@@ -121,7 +123,15 @@ def _judged(tenant: str, state: FindingsState, now_ms: int, monotonic: Callable[
     querier, draw = processes.get_querier(), partial(_drawn, tenant)
     kinds = CallKinds(processes.get_limits(tenant).health_check_routes)
     watch = FindingsWatch(
-        querier, get_comparer(), processes.get_history(), processes.get_releases(), draw, monotonic, _pause_ms(), kinds
+        querier,
+        get_comparer(),
+        processes.get_history(),
+        processes.get_releases(),
+        draw,
+        monotonic,
+        _pause_ms(),
+        kinds,
+        once("hourly_series", HourlySeriesCache),
     )
     found = watch.analyse(tenant, processes.get_limits(tenant).release_label, state, last_push_ms, now_ms)
     for problem, services in found.failed.items():

@@ -17,14 +17,14 @@ import numpy as np
 
 from ingest.insights.findings.load import HOURS_OF_WEEK
 from ingest.insights.findings.releases import slower
-from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES, RISE_MINUTES
+from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.insights.releases.analysis.comparison import compare
 from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
-from tests.support.findings.call_minutes import DAY_MINUTES, quiet_route
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
+from tests.support.findings.scoreboard import count_quiet_findings, scenarios
 
 SERVICES, WEEKS, PODS = sized((20, 4, 5), (3, 2, 5))
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
@@ -32,8 +32,10 @@ HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
 SEEDS = sized(50, 1)
 #: The minimum length of the baseline before a release, in minutes.
 BEFORE = 60
-#: The routes of each service, and for how long they are watched.
-CALLS_PER_MINUTE, RISE_WEEK_MINUTES = (2, 10, 60, 600), sized(7 * DAY_MINUTES, 200)
+#: Trials per scenario of a rise, and uneventful weeks.
+TRIALS, QUIET_WEEKS = sized((200, 20), (1, 1))
+#: Thresholds are tuned with seed 1, and figures are reported for this one.
+REPORTED_SEED = 2
 
 
 def figure(name: str, value: float, goal: str, **more: object) -> None:
@@ -80,21 +82,21 @@ def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) 
     return None
 
 
-def false_rises(rng: np.random.Generator) -> float:
-    """Return the rises without a deploy that are reported in a quiet week, at checks every other minute."""
-    minutes = range(RISE_MINUTES, RISE_WEEK_MINUTES, 2)
-    routes = (quiet_route(rng, RISE_WEEK_MINUTES, rate) for _ in range(SERVICES) for rate in CALLS_PER_MINUTE)
-    return sum(times_said([route.has_rise(minute) for minute in minutes]) for route in routes)
+def print_rises(seed: int, trials: int) -> None:
+    """Print how often each scenario is found in time, and the median delay."""
+    for scenario in scenarios():
+        delays = np.array([scenario.trial(np.random.default_rng((seed, trial))) for trial in range(trials)])
+        name, middle = f"{scenario.name}: percent within {scenario.limit} {scenario.unit}", float(np.median(delays))
+        goal, median = ">= 95" if scenario.has_goal else "", round(middle, 1) if np.isfinite(middle) else None
+        figure(name, 100 * float(np.mean(delays <= scenario.limit)), goal, median=median)
 
 
-def print_doubled_durations(rng: np.random.Generator) -> None:
-    """Print how often a doubled duration is found within ten minutes, two of which delivery and the schedule take."""
-    for rate in CALLS_PER_MINUTE:
-        starts = rng.integers(RISE_MINUTES, DAY_MINUTES - 10, SEEDS * 4).tolist()
-        routes = ((quiet_route(rng, DAY_MINUTES, rate).slower(start, 2), start) for start in starts)
-        detected = [any(route.has_rise(start + minute) for minute in range(8)) for route, start in routes]
-        name = f"duration doubled at {rate} calls a minute, part found in ten minutes"
-        figure(name, statistics.mean(detected), ">= 0.9")
+def false_rises(seed: int, weeks: int) -> float:
+    """Print the rises per uneventful week by what caused them. Return those that no severe burst caused."""
+    counts = count_quiet_findings(seed, SERVICES, sized(7 * weeks, 1))
+    for truth, count in sorted(counts.items()):
+        figure(f"rises per uneventful week: {truth}", count / weeks, "")
+    return (counts.total() - counts["severe burst"]) / weeks
 
 
 def main() -> None:
@@ -106,13 +108,13 @@ def main() -> None:
     wrong = {
         "load": false_sentences(services, Service.says_load),
         "memory": false_sentences(services, Service.says_memory),
-        "rises": statistics.mean(false_rises(np.random.default_rng(2 + week)) for week in range(WEEKS)),
+        "rises": false_rises(REPORTED_SEED, QUIET_WEEKS),
         "releases": sum(one is not None for one in deploys) / WEEKS,
     }
     figure("false sentences a week, 20 services", sum(wrong.values()), "<= 1", **wrong)
     slower_releases = [minutes_until(load, choice, INNER[at % len(INNER)]) for at in range(SERVICES * WEEKS)]
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
-    print_doubled_durations(np.random.default_rng(3))
+    print_rises(REPORTED_SEED, TRIALS)
     time = np.arange(HOURS)
     rises: list[float | None] = []
     leaks: list[float | None] = []
@@ -124,8 +126,8 @@ def main() -> None:
             leaks.append(hours_until(leaking.says_memory, begins))
     figures_of_named("a service +30 % at equal load", rises)
     figures_of_named("memory +1 % an hour", leaks)
-    for name, scenarios, goal in (("healthy", HEALTHY, "<= 1"), ("leaking", LEAKING, ">= 95")):
-        found = [bool(simulate(one, seed).leaks()) for one in scenarios.values() for seed in range(SEEDS)]
+    for name, cases, goal in (("healthy", HEALTHY, "<= 1"), ("leaking", LEAKING, ">= 95")):
+        found = [bool(simulate(one, seed).leaks()) for one in cases.values() for seed in range(SEEDS)]
         figure(f"{name} memory scenarios, percent with a finding", 100 * statistics.mean(found), goal, cases=len(found))
 
 

@@ -131,10 +131,7 @@ class CallReader:
 
     def stacks(self, sel: Selection) -> QueryResult[StackProfile]:
         """Return the stacks of the selection's profile type by location, without those of calls that still run."""
-        assert sel.profile_type is not None
-        if (backlog_type := _BACKLOG_TYPES.get(sel.profile_type)) is not None:
-            sel = of_types(_finished(sel), (sel.profile_type, backlog_type))
-        return self._querier.merge_by_location(sel)
+        return finished_stacks(self._querier, sel)
 
     def series(
         self, sel: Selection, step_ms: int, by: Sequence[str] = (), measures: Collection[Measure] = ()
@@ -237,6 +234,14 @@ class CallReader:
         is_delivered = (steps.steps <= empty.end_ms - _DELIVERY_MS) & (np.diff(empty.edges_ms) == empty.step_ms)
         series = pairing.series(lines, lambda process: process.covered_by_metric() & is_delivered)
         return replace(empty, source=CallSource.METRIC, series=series, process_labels=tuple(process_labels))
+
+
+def finished_stacks(querier: Querier, sel: Selection) -> QueryResult[StackProfile]:
+    """See :meth:`CallReader.stacks`."""
+    assert sel.profile_type is not None
+    if (backlog_type := _BACKLOG_TYPES.get(sel.profile_type)) is not None:
+        sel = of_types(_finished(sel), (sel.profile_type, backlog_type))
+    return querier.merge_by_location(sel)
 
 
 def _finished(sel: Selection) -> Selection:

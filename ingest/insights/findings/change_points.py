@@ -1,93 +1,126 @@
-"""Finds the step at which a handler's duration or failure rate rose and stayed up. Arrays have one entry per step."""
+"""Decides whether a series has risen, and since when. One procedure serves every measure and length of step.
+
+It is a CUSUM test. Each step gets a score, the log-likelihood ratio of a higher level to the usual one. A rise starts
+at the step from which the scores add up to the most, and counts if that sum is large enough. Real noise has heavier
+tails than any model, so a :class:`RisePattern` limits what a single step or a short burst can contribute.
+"""
 
 from __future__ import annotations
 
-import math
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from ingest.insights.calls.totals import F64
+from ingest.insights.findings.series import Mask, StepTotals, UsualLevel, median
 from ingest.insights.findings.thresholds import (
-    MAX_SPIKE_FRACTION,
+    BURST_MS,
+    CLEAR_SCORE,
+    MAX_BASELINE_HIGH,
+    MIN_BASELINE_CALLS,
     MIN_BASELINE_FRACTION,
-    MIN_BASELINE_STEPS,
-    MIN_DURATION_RISE_FACTOR,
-    MIN_DURATION_RISE_NS,
-    MIN_FAILURE_RISE,
-    MIN_FAILURE_RISE_FACTOR,
-    MIN_RISE_CALLS,
-    MIN_RISE_ERRORS,
-    MIN_RISE_STEP_FRACTION,
-    MIN_RISE_STEPS,
-    RISE_LEVEL,
-    SPIKE_STEPS,
+    RisePattern,
+    RiseSize,
 )
-from ingest.insights.releases.analysis.significance import fisher_p_value
+from ingest.time_units import MS_PER_MINUTE
+
+#: The start, the baseline and the new level depend on each other. They nearly always settle in two iterations.
+_MAX_ITERATIONS: Final = 3
+_BURST_STEPS: Final = BURST_MS // MS_PER_MINUTE
 
 
 class ChangePoint(NamedTuple):
-    """The first step at the higher level, and the mean per call before and from that step."""
+    """A series, divided at the start of a rise."""
 
-    step: int
-    before: float
-    after: float
+    baseline: StepTotals  #: without earlier incidents
+    usual: UsualLevel
+    since: StepTotals
+    scores: F64  #: of the steps in ``since``
+
+    @property
+    def episodes(self) -> list[slice]:
+        """The parts of ``since`` between its recoveries. There are several if the check came late."""
+        is_high = np.ones(len(self.scores), np.bool_)
+        for run in true_runs(self.scores <= -CLEAR_SCORE):
+            is_high[run] = run.stop - run.start < _BURST_STEPS
+        return true_runs(is_high)
 
 
-def duration_rise(calls: F64, duration_ns: F64) -> ChangePoint | None:
-    """Return the start of a lasting rise in the mean duration, if there is one.
-
-    Steps, not calls, are the observations: the calls of one minute share the state of the host and its caches.
-    """
-    steps = np.flatnonzero((calls > 0) & (duration_ns > 0))
-    levels = np.log(duration_ns[steps] / calls[steps])
-    if (split := _best_split(levels, np.ones(len(steps)))) is None:
+def find_rise(steps: StepTotals, model: type[UsualLevel], size: RiseSize, pattern: RisePattern) -> ChangePoint | None:
+    """Return the rise of at least ``size`` that lasts until the end of a series, or None if there is none."""
+    if (point := _likeliest_rise(steps, model, size, pattern)) is None:
         return None
-    earlier, later = levels[:split], levels[split:]
-    usual, level = float(np.median(earlier)), float(np.median(later))
-    spikes = max(SPIKE_STEPS, int(MAX_SPIKE_FRACTION * len(earlier)))
-    capped = np.minimum(earlier, np.sort(earlier)[-1 - spikes])
-    error = float(capped.std(ddof=1)) * math.sqrt(1 / len(earlier) + 1 / len(later))
-    usual_mean = float(np.average(np.exp(capped), weights=calls[steps[:split]]))
-    point = _change_point(calls, duration_ns, int(steps[split]))
-    is_large = level - usual >= max(math.log(MIN_DURATION_RISE_FACTOR), MIN_RISE_ERRORS * error)
-    is_large &= point.after >= max(MIN_DURATION_RISE_FACTOR * usual_mean, point.before + MIN_DURATION_RISE_NS)
-    is_high = later >= (usual + level) / 2
-    is_lasting = is_high[-1] and is_high.mean() >= MIN_RISE_STEP_FRACTION
-    has_calls = min(calls[: point.step].sum(), calls[point.step :].sum()) >= MIN_RISE_CALLS
-    return point if is_large and is_lasting and has_calls else None
-
-
-def failure_rise(calls: F64, failures: F64) -> ChangePoint | None:
-    """Return the start of a lasting rise in the failure rate, if there is one."""
-    steps = np.flatnonzero(calls > 0)
-    rates = failures[steps] / calls[steps]
-    if (split := _best_split(rates, calls[steps])) is None:
+    baseline, usual, since, scores = point
+    if len(baseline) < MIN_BASELINE_FRACTION * len(steps):
+        # The series only begins with a dip, or the rise is so old that its level is the usual one.
+        return find_rise(since, model, size, pattern)
+    high = since[scores > 0] if pattern.has_pauses else since
+    if baseline.calls.sum() < MIN_BASELINE_CALLS or high.mean < size.above(usual.mean):
         return None
-    # Failures come in bursts, which a test of single calls takes for a rise. So the worst steps are left out.
-    earlier, later = steps[:split], steps[split:][np.argsort(rates[split:])[:-SPIKE_STEPS]]
-    before, after = ((round(failures[part].sum()), round(calls[part].sum())) for part in (earlier, later))
-    usual, rate = before[0] / before[1], after[0] / after[1]
-    is_large = rate >= max(MIN_FAILURE_RISE_FACTOR * usual, usual + MIN_FAILURE_RISE)
-    is_high = rates[split:] >= (usual + rate) / 2
-    is_lasting = is_high[-2:].any() and is_high.sum() >= MIN_RISE_STEPS
-    if is_large and is_lasting and fisher_p_value(before, after) <= RISE_LEVEL:
-        return _change_point(calls, failures, int(steps[split]))
-    return None
+    high_before = np.mean(usual.scores(baseline, high.mean) >= CLEAR_SCORE)
+    is_unusual = high_before <= (0 if pattern.needs_steady_baseline else MAX_BASELINE_HIGH)
+    scores = _limited(scores, pattern)
+    evidence = scores.sum() - (_largest_burst(since, scores) if pattern.ignores_burst else 0)
+    return point if is_unusual and evidence >= pattern.min_evidence else None
 
 
-def _best_split(values: F64, weights: F64) -> int | None:
-    """Return the index from which the weighted mean is most clearly higher, if both parts are long enough."""
-    if len(values) < MIN_BASELINE_STEPS + MIN_RISE_STEPS:
+def strongest_suffix(scores: F64) -> tuple[int, float]:
+    """Return the index from which the scores have the largest sum, and that sum."""
+    sums = scores[::-1].cumsum()
+    length = int(sums.argmax())
+    return len(scores) - 1 - length, float(sums[length])
+
+
+def true_runs(mask: Mask) -> list[slice]:
+    """Return the runs of consecutive true values."""
+    padded = np.concatenate(([False], mask, [False]))
+    edges = np.flatnonzero(padded[1:] != padded[:-1]).tolist()
+    return list(map(slice, edges[::2], edges[1::2]))
+
+
+def may_have_risen(steps: StepTotals, size: RiseSize) -> bool:
+    """Return whether one of the last two steps is high. This is cheap, and rules out most series."""
+    return len(steps) > 2 and steps[-2:].means.max() >= size.above(_reference(steps).mean)
+
+
+def _reference(steps: StepTotals) -> StepTotals:
+    """Return a first guess at the baseline: the lower of the first two thirds, as either may have an incident."""
+    third = (len(steps) + 2) // 3
+    return min(steps[:third], steps[third : 2 * third], key=lambda part: part.mean)
+
+
+def _likeliest_rise(
+    steps: StepTotals, model: type[UsualLevel], size: RiseSize, pattern: RisePattern
+) -> ChangePoint | None:
+    if not may_have_risen(steps, size):
         return None
-    before, total = np.cumsum(weights)[:-1], weights.sum()
-    sums = np.cumsum(values * weights)
-    rise = (sums[-1] - sums[:-1]) / (total - before) - sums[:-1] / before
-    split = 1 + int(np.argmax(rise * np.sqrt(before * (total - before))))
-    min_baseline = max(MIN_BASELINE_STEPS, MIN_BASELINE_FRACTION * len(values))
-    return split if min_baseline <= split <= len(values) - MIN_RISE_STEPS else None
+    usual, level, point = model.fit(_reference(steps)), 0.0, None
+    for _ in range(_MAX_ITERATIONS):
+        scores = usual.scores(steps, max(level, size.above(usual.mean)))
+        start, evidence = strongest_suffix(_limited(scores, pattern))
+        if start == 0 or evidence < pattern.min_evidence / 2:
+            return None
+        if point is not None and len(point.since) == len(steps) - start:
+            return point._replace(scores=scores[start:])
+        baseline, since = _without_incidents(steps[:start], scores[:start]), steps[start:]
+        usual, level = model.fit(baseline), min(since.mean, median(since.means[scores[start:] > 0]))
+        point = ChangePoint(baseline, usual, since, usual.scores(since, max(level, size.above(usual.mean))))
+    return point if point is not None and point.scores.max() > 0 else None
 
 
-def _change_point(calls: F64, totals: F64, step: int) -> ChangePoint:
-    before, after = (float(totals[part].sum() / calls[part].sum()) for part in (slice(step), slice(step, None)))
-    return ChangePoint(step, before, after)
+def _limited(scores: F64, pattern: RisePattern) -> F64:
+    return np.minimum(np.maximum(scores, pattern.min_score), pattern.max_score)
+
+
+def _without_incidents(steps: StepTotals, scores: F64) -> StepTotals:
+    """Drop the runs of high steps that outlast two bursts. A run at the start may be the usual level, and stays."""
+    is_usual = np.ones(len(steps), np.bool_)
+    for run in true_runs(scores >= CLEAR_SCORE):
+        is_usual[run] = run.start == 0 or run.stop - run.start < 2 * _BURST_STEPS
+    return steps[is_usual]
+
+
+def _largest_burst(steps: StepTotals, scores: F64) -> float:
+    """Return the largest sum of scores that one burst can account for."""
+    sums = np.concatenate(([0.0], np.maximum(scores, 0).cumsum()))
+    return float((sums[steps.ends.searchsorted(steps.ends + BURST_MS)] - sums[:-1]).max())

@@ -26,7 +26,7 @@ class FindingKind(StrEnum):
     STUCK = "stuck"  #: calls run far longer than usual
     LIMIT = "limit"  #: a cgroup will soon reach its memory limit
     DEATH = "death"  #: a process crashed or was killed
-    RISE = "rise"  #: a route or task got slower, or began to fail, without a deploy
+    RISE = "rise"  #: a route or task got slower, began to fail, or waits longer in its queue
     RELEASE = "release"  #: a release got slower, or fails more often
     MEMORY = "memory"  #: memory in use grows steadily
     STALL = "stall"  #: an event loop is blocked again and again

@@ -25,6 +25,7 @@ from ingest.insights.findings.findings import (
     explore,
     service_page,
 )
+from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
@@ -33,7 +34,6 @@ from ingest.insights.releases.analysis.summary import further_causes, sentence
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import release_status
-from ingest.insights.service_stats.outliers import read_outlier
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
@@ -277,12 +277,9 @@ class _ReleaseFindings:
         """Return the host, pod or region to which a longer duration is confined, such as ``host web-2``."""
         if change.is_new or change.signs.get(Measure.DURATION) != 1 or not change.handler.name:
             return ""
-        matchers = (*self.after.matchers, *change.handler.exact_matchers)
-        since = replace(self.after, matchers=matchers, start_ms=self.release.first_seen_ms)
-        outlier = whole(read_outlier(self.querier, since))
-        # If the others got slower too, the slowest host does not account for the change.
-        halfway_ns = (change.left.mean(Measure.DURATION) + change.right.mean(Measure.DURATION)) / 2
-        return f"{outlier.label} {outlier.value}" if outlier and outlier.others_ns < halfway_ns else ""
+        own = change.handler.exact_matchers
+        before, after = (replace(sel, matchers=(*sel.matchers, *own)) for sel in (self.before, self.after))
+        return read_grown_host(self.querier, before, after, Measure.DURATION)
 
     def _of_functions(self, found: Comparison, draw: Draw) -> Finding:
         kind, worst = self.after.profile_type, found.findings[0]

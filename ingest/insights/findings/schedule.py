@@ -28,7 +28,7 @@ _PAUSE_FACTOR: Final = 100
 LONGEST_PAUSE_MS: Final = {
     CheckKind.LIMITS: 2 * MS_PER_MINUTE,
     CheckKind.RELEASES: 2 * MS_PER_MINUTE,
-    CheckKind.RISES: MS_PER_MINUTE,
+    CheckKind.RISES: 0,  # in every run, whatever it costs
     CheckKind.STALLS: 5 * MS_PER_MINUTE,
     CheckKind.MEMORY: 20 * MS_PER_MINUTE,
     CheckKind.USAGE: 20 * MS_PER_MINUTE,
@@ -50,12 +50,17 @@ def has_elapsed(since_ms: int, pause_ms: int, now_ms: int) -> bool:
     return not since_ms <= now_ms < since_ms + pause_ms
 
 
+def is_new_interval(since_ms: int, interval_ms: int, now_ms: int) -> bool:
+    """Return whether two times are in different intervals of the clock. A late run thus does not delay the next one."""
+    return not interval_ms or since_ms // interval_ms != now_ms // interval_ms
+
+
 def due_services(kind: CheckKind, records: Mapping[str, CheckRecord], pause_ms: int, now_ms: int) -> Iterable[str]:
-    """Return the services whose check is due, the longest waiting first. ``pause_ms`` is the shortest pause."""
+    """Return the services whose check is due, longest waiting first. Each is due at most once per ``pause_ms``."""
 
     def is_due(one: CheckRecord) -> bool:
         paced_ms = min(_PAUSE_FACTOR * one.took_ms * len(records), LONGEST_PAUSE_MS[kind])
-        return has_elapsed(one.tried_ms, max(pause_ms, paced_ms), now_ms)
+        return is_new_interval(one.tried_ms, pause_ms, now_ms) and has_elapsed(one.tried_ms, paced_ms, now_ms)
 
     waiting = {service: one.tried_ms * (one.tried_ms <= now_ms) for service, one in records.items() if is_due(one)}
     return sorted(waiting, key=waiting.__getitem__)

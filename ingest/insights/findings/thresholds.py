@@ -2,9 +2,37 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
+from ingest.insights.calls.measures import Measure
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+
+
+class RiseSize(NamedTuple):
+    """How much a mean must grow: by a factor, and by an amount in the unit of its measure."""
+
+    factor: float
+    added: float
+
+    def above(self, usual: float) -> float:
+        """Return the lowest mean that is such a rise."""
+        return max(self.factor * usual, usual + self.added)
+
+
+class RisePattern(NamedTuple):
+    """The evidence that one shape of rise needs. Scores and their sums are natural logarithms of likelihood ratios."""
+
+    min_evidence: float  #: the sum of the scores since the start
+    max_score: float  #: the most that one step counts for a rise
+    min_score: float  #: the most that one step counts against it
+    ignores_burst: bool = False  #: the highest ``BURST_MS`` do not count
+    needs_steady_baseline: bool = False  #: no step of the baseline may be clearly high
+
+    @property
+    def has_pauses(self) -> bool:
+        """Whether most steps since the start may be usual ones."""
+        return -self.min_score < self.max_score
+
 
 #: Number of earlier weeks in the load baseline, and how many of them must have data for an hour of the week.
 WEEKS: Final = 4
@@ -84,38 +112,58 @@ LAST_RELEASE_MINUTES: Final = 180
 #: Minimum growth of a function's share, in percentage points.
 MIN_POINTS: Final = 2.0
 
-#: The period in which a rise without a deploy is looked for, in steps of a minute, and for how long one is reported.
-#: After that, the new level is the usual one.
-RISE_MINUTES: Final = 90
-MAX_RISE_HOURS: Final = 24
-#: The steps with calls before a rise, which show the usual variation, and from its start on, which show that it lasts.
-MIN_BASELINE_STEPS: Final = 10
-MIN_RISE_STEPS: Final = 7
-#: Of all steps. An older rise has been found before, and a short dip at the start of the period only looks like one.
+# Rises. Change these only together with the figures of ``make bench ARGS=findings``.
+
+#: The smallest rise of each measure's mean. Load alone often causes less.
+MIN_RISES: Final = {
+    Measure.FAILURES: RiseSize(factor=3.0, added=0.03),
+    Measure.DURATION: RiseSize(factor=1.6, added=20e6),
+    Measure.QUEUE_TIME: RiseSize(factor=3.0, added=1e9),
+}
+#: The smallest rise that two runs of a job can show. Its factor also applies to steps of an hour.
+MIN_RUN_RISE: Final = RiseSize(factor=2.0, added=1e9)
+#: A call is bad if it fails, or takes this much longer than usual. A rise is severe if half of the calls are bad. The
+#: observed fraction may be lower: it varies by chance, and the first minute also has calls from before the incident.
+SEVERE_TIME: Final = RiseSize(factor=10.0, added=1e9)
+MIN_BAD_FRACTION: Final = 0.25
+MIN_BAD_CALLS: Final = 5
+
+#: A step with this score is clearly high: twelve times as likely at the higher level as at the usual one.
+CLEAR_SCORE: Final = 2.5
+#: A burst of three minutes touches four steps.
+BURST_MS: Final = 4 * MS_PER_MINUTE
+#: Two steps can show a severe rise, or one far above everything before.
+SUDDEN: Final = RisePattern(min_evidence=11.0, max_score=10.0, min_score=-10.0)
+UNPRECEDENTED: Final = SUDDEN._replace(needs_steady_baseline=True)
+#: Any other rise needs four clearly high steps besides a burst, or more steps that are less clear.
+LASTING: Final = RisePattern(min_evidence=9.0, max_score=CLEAR_SCORE, min_score=-CLEAR_SCORE, ignores_burst=True)
+#: Usual steps count little against trouble that comes and goes, so it needs more evidence.
+INTERMITTENT: Final = LASTING._replace(min_evidence=20.0, min_score=-0.5)
+
+#: A series with fewer recent steps is extended to this many with earlier hours, from at most this many days.
+BASELINE_STEPS: Final = 45
+HISTORY_DAYS: Final = 14
+#: A baseline needs this many calls and this fraction of the steps. At most the last fraction of it may be clearly high.
+MIN_BASELINE_CALLS: Final = 5
 MIN_BASELINE_FRACTION: Final = 0.2
-#: Spikes and bursts of up to this many steps are ignored, before a rise and within it.
-SPIKE_STEPS: Final = 3
-#: A long baseline may have several spikes, in up to this fraction of its steps.
-MAX_SPIKE_FRACTION: Final = 0.1
-#: The smallest rise of a mean duration, as a factor and in nanoseconds. Load alone often causes less.
-MIN_DURATION_RISE_FACTOR: Final = 1.6
-MIN_DURATION_RISE_NS: Final = 20e6
-#: The same in standard errors. Hundreds of handlers are tested every minute, and adjacent minutes are correlated.
-MIN_RISE_ERRORS: Final = 6.0
-#: This fraction of the steps since the start must be high. They and the baseline each need this many calls.
-MIN_RISE_STEP_FRACTION: Final = 0.9
-MIN_RISE_CALLS: Final = 20
-#: The smallest rise of a failure rate, as a fraction of all calls and as a factor, and its probability by chance.
-MIN_FAILURE_RISE: Final = 0.03
-MIN_FAILURE_RISE_FACTOR: Final = 3.0
-RISE_LEVEL: Final = 1e-7
-#: A script has too few calls for steps. Its latest runs must all exceed the longest earlier run, by a factor and in
-#: nanoseconds. The earlier runs span two days, so that a job that is busy at the same time every day is no finding.
-RUN_RISE_HOURS: Final = 48
-MIN_BASELINE_RUNS: Final = 5
-MIN_RISE_RUNS: Final = 3
-MIN_RUN_RISE_FACTOR: Final = 2.0
-MIN_RUN_RISE_NS: Final = 1e9
+MAX_BASELINE_HIGH: Final = 0.2
+#: The usual level leaves out steps that are this many interquartile ranges above the third quartile.
+OUTLIER_SPREADS: Final = 5.0
+#: Added to a baseline's squared relative deviations, because a few steps can be alike by chance.
+PRIOR_VARIANCE: Final = 0.5
+#: Levels are scored as at most this far apart. Otherwise, 10 ms in a queue would be more like 10 s than like 1 ms.
+MAX_SCORED_FACTOR: Final = 20.0
+#: However many calls a step has, its mean is no more certain than that of this many independent ones.
+MAX_INDEPENDENT_CALLS: Final = 30
+
+#: A rise that returns within this time is the same finding. From this episode on, it stays listed during its pauses.
+RELAPSE_MS: Final = 30 * MS_PER_MINUTE
+INTERMITTENT_EPISODES: Final = 3
+#: After this time, and the usual time for this many calls, the new level is the usual one.
+MAX_RISE_MS: Final = 24 * MS_PER_HOUR
+MAX_RISE_CALLS: Final = 7
+#: A host accounts for a change if the others grew by at most this fraction of its growth, in total and relatively.
+MAX_OTHER_HOSTS_GROWTH: Final = 0.25
 
 #: For how many consecutive hours a service must have sent profiles, and for how many hours its silence is reported.
 SENT_HOURS: Final = 12

@@ -12,13 +12,16 @@ import msgspec
 import numpy as np
 
 from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
 from ingest.insights.findings.hours import HourlyProfiles, Hours
 from ingest.insights.findings.load import judge_load
 from ingest.insights.findings.memory import MemoryCheck
 from ingest.insights.findings.memory_limit import judge_memory_limit
 from ingest.insights.findings.releases import Draw, ReleaseAssessment, judge_releases
-from ingest.insights.findings.rises import Rise, RiseCheck, rise_findings
+from ingest.insights.findings.rise_findings import with_rises
+from ingest.insights.findings.rise_tracking import Rise
+from ingest.insights.findings.rises import RiseCheck
 from ingest.insights.findings.rollbacks import REPORTED_MS, judge_rollbacks, replacing, withdraw
 from ingest.insights.findings.schedule import (
     LONGEST_PAUSE_MS,
@@ -26,11 +29,11 @@ from ingest.insights.findings.schedule import (
     CheckKind,
     CheckRecord,
     due_services,
-    has_elapsed,
+    is_new_interval,
 )
 from ingest.insights.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.insights.findings.stalls import StallCheck
-from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
+from ingest.insights.findings.thresholds import BURST_MS, LAST_RELEASE_MINUTES, SENT_HOURS, STOPPED_HOURS
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Releases
@@ -65,6 +68,8 @@ class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
     may_have_incidents: bool = False  #: a service uses the profiler that reports them; otherwise that check is skipped
     releases: dict[str, ReleaseAssessment] = {}
     rises: dict[str, tuple[Rise, ...]] = {}  #: by service
+    ended_rises: dict[str, tuple[Rise, ...]] = {}  #: separate, because earlier versions list all of ``rises``
+    suspects: tuple[str, ...] = ()  #: the services in which a severe rise seems to begin; checked at every tick
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
     checks: dict[str, dict[str, CheckRecord]] = {}  #: by kind and service
     is_behind: bool = False  #: checks were due for which the last run had no time
@@ -78,14 +83,18 @@ class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
         is_new = last_push_ms > self.judged_ms - pause_ms - max(LONGEST_PAUSE_MS.values())
         is_new |= _last_hour(now_ms) != _last_hour(self.judged_ms)
         is_new |= any(now_ms - one.since_ms >= REPORTED_MS for one in self.rollbacks)
-        return self.is_behind or (is_new and has_elapsed(self.tried_ms, pause_ms, now_ms))
+        return self.is_behind or bool(self.suspects) or (is_new and is_new_interval(self.tried_ms, pause_ms, now_ms))
+
+    def rises_of(self, service: str) -> tuple[Rise, ...]:
+        """Return a service's ongoing rises, and the ended ones that its baselines still leave out."""
+        return self.rises.get(service, ()) + self.ended_rises.get(service, ())
 
     @property
     def findings(self) -> list[Finding]:
         """All current findings."""
-        releases = (finding for one in self.releases.values() for finding in one.findings)
-        rises = (finding for service, own in self.rises.items() for finding in rise_findings(service, own))
-        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *rises, *releases]
+        releases = [finding for one in self.releases.values() for finding in one.findings]
+        changes = with_rises(releases, self.rises)
+        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *changes]
 
     @property
     def failed(self) -> dict[str, list[str]]:
@@ -146,8 +155,9 @@ class FindingsWatch:
     releases: Releases
     draw: Draw
     monotonic: Callable[[], float]  #: in seconds
-    pause_ms: int  #: the shortest pause between two checks of a service
+    pause_ms: int  #: the interval of the checks that run most often
     kinds: CallKinds
+    hours: HourlySeriesCache = field(default_factory=HourlySeriesCache)
 
     def analyse(
         self, tenant: str, release_label: str, state: FindingsState, last_push_ms: Mapping[str, int], now_ms: int
@@ -157,9 +167,10 @@ class FindingsWatch:
         Raises QueryRejectedError and UnavailableError if the services cannot be listed.
         """
         senders, checks, is_behind = self._senders(tenant, release_label, now_ms), {}, False
+        urgent, state = {CheckKind.RISES: state.suspects}, msgspec.structs.replace(state, suspects=())
         runs = self._limits, self._rises, self._releases, self._stalls, self._memory, self._usage
         for kind, run in zip(CheckKind, runs, strict=True):
-            known = state.checks.get(kind, {})
+            known = state.checks.get(kind, {}) | dict.fromkeys(urgent.get(kind, ()), CheckRecord())
             records = {one: known.get(one, CheckRecord()) for one in sorted(_to_check(kind, senders, state))}
             deadline = self.monotonic() + SLICE_SECONDS
             for service in due_services(kind, records, self.pause_ms, now_ms):
@@ -200,12 +211,17 @@ class FindingsWatch:
 
     def _rises(self, scope: _Scope, state: FindingsState) -> FindingsState:
         check = RiseCheck(
-            self.querier, self.comparer, self.kinds, scope.tenant, scope.release_label, scope.service, scope.now_ms
+            self.querier, self.hours, self.kinds, scope.tenant, scope.release_label, scope.service, scope.now_ms
         )
-        rises = state.rises | {
-            scope.service: check.rises(state.rises.get(scope.service, ()), RUNS in scope.sender.types)
-        }
-        return msgspec.structs.replace(state, rises={service: own for service, own in rises.items() if own})
+        rises, is_suspect = check.rises(state.rises_of(scope.service), RUNS in scope.sender.types)
+        ongoing = state.rises | {scope.service: tuple(rise for rise in rises if not rise.is_over)}
+        ended = state.ended_rises | {scope.service: tuple(rise for rise in rises if rise.is_over)}
+        return msgspec.structs.replace(
+            state,
+            rises={service: own for service, own in ongoing.items() if own},
+            suspects=(*state.suspects, scope.service) if is_suspect else state.suspects,
+            ended_rises={service: own for service, own in ended.items() if own},
+        )
 
     def _releases(self, scope: _Scope, state: FindingsState) -> FindingsState:
         tenant, label, now_ms = scope.tenant, scope.release_label, scope.now_ms
@@ -222,7 +238,11 @@ class FindingsWatch:
                 now_ms,
                 known,
                 scope.matchers,
-                incidents_ms=[rise.since_ms for rise in state.rises.get(scope.service, ())],
+                incidents_ms=[
+                    rise.since_ms
+                    for rise in state.rises_of(scope.service)
+                    if not rise.is_deploy and (not rise.is_over or rise.last_ms - rise.since_ms > BURST_MS)
+                ],
             )
         listed = [one for one in state.rollbacks if _service_of(one) == scope.service]
         if label and (listed or any(one.finding for one in (*known.values(), *judged.values()))):
@@ -265,7 +285,7 @@ def _to_check(kind: CheckKind, senders: Mapping[str, _Sender], state: FindingsSt
             return limited | {finding.subject for finding in state.limits}
         case CheckKind.RISES:
             timed = {service for service, sender in senders.items() if sender.types & {CALL_DURATION, RUNS}}
-            return timed | {*state.rises}
+            return timed | {*state.rises, *state.ended_rises}
         case CheckKind.RELEASES:
             listed = {one.service for one in state.releases.values() if one.finding or one.is_waiting}
             deployed = {service for service, one in senders.items() if len(one.releases - {""}) > 1}

@@ -10,9 +10,11 @@ import pytest
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.calls.reader import CallReader
+from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.memory import MemoryCheck
 from ingest.insights.findings.releases import judge_releases
-from ingest.insights.findings.rises import RiseCheck, rise_findings
+from ingest.insights.findings.rise_findings import rise_findings
+from ingest.insights.findings.rises import RiseCheck
 from ingest.insights.findings.stalls import StallCheck
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
@@ -58,9 +60,9 @@ def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> N
 def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = demo_hour(now_ms, PAYMENTS).querier()
-    comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+    check = RiseCheck(querier, HourlySeriesCache(), CallKinds(""), TENANT, "version", "payments", now_ms)
 
-    rises = RiseCheck(querier, comparer, CallKinds(""), TENANT, "version", "payments", now_ms).rises((), has_runs=False)
+    rises, _ = check.rises((), has_runs=False)
 
     [finding] = rise_findings("payments", rises)
     assert finding.title == "POST /payments"

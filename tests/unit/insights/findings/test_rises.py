@@ -5,11 +5,9 @@ from dataclasses import replace
 from urllib.parse import parse_qsl, urlsplit
 
 import msgspec
-import numpy as np
 import pytest
 
 from ingest.insights.calls.kinds import CallKinds
-from ingest.insights.findings.change_points import duration_rise
 from ingest.insights.findings.findings import FindingKind
 from ingest.insights.findings.schedule import CheckRecord
 from ingest.insights.findings.watch import FindingsState, FindingsWatch
@@ -18,7 +16,6 @@ from ingest.insights.releases.detection import Releases
 from ingest.profiles.limits import DEFAULT_LIMITS
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
-from tests.support.findings.call_minutes import quiet_route
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.unit.insights.releases.test_verdicts import FAILING, plus
@@ -58,7 +55,7 @@ def test_a_slow_downstream_service_is_one_finding_until_it_recovers_and_the_rele
     run(traffic, 10, 22, USUAL)
     run(traffic, 22, 50, SLOW)
     run(traffic, 50, 60, USUAL)
-    early, detected, later, recovered = (state.findings for state in states(traffic, 25, 30, 50, 60))
+    early, detected, later, recovered = (state.findings for state in states(traffic, 25, 30, 50, 59))
 
     assert early == recovered == []
     for [finding] in (detected, later):
@@ -156,14 +153,13 @@ def test_a_script_whose_latest_runs_take_much_longer_is_a_rise():
 @pytest.mark.parametrize(
     "releases",
     [
-        [[1] * 6 + [9] * 2],
+        [[1] * 6 + [9]],
         [[1] * 4 + [9] * 4],
         [[1] * 5 + [9] * 3 + [1]],
         [[1, 6, 1, 1, 1, 1, 1] + [9] * 3],
         [[0.2] * 5 + [0.9] * 3],
-        [[1] * 5, [9] * 3],
     ],
-    ids=["two slow runs", "short history", "recovered", "varied before", "under a second", "deploy"],
+    ids=["one slow run", "short history", "recovered", "varied before", "under a second"],
 )
 def test_other_runs_are_no_rise(releases):
     assert run_findings(*releases) == []
@@ -182,28 +178,56 @@ def test_new_failures_name_their_exception_and_a_slow_host_is_named():
     assert slower.endswith("The host b accounts for it.")
 
 
-@pytest.mark.parametrize("per_minute", [5, 60, 600])
-def test_spikes_bursts_and_daily_load_are_no_rise(per_minute):
-    route = quiet_route(np.random.default_rng(per_minute), 3000, per_minute)
-    assert not any(route.has_rise(minute) for minute in range(90, 3000, 3))
+def test_a_script_that_got_slower_with_a_deploy_names_the_release():
+    [finding] = run_findings([1] * 5, [9] * 2)
+    assert finding.text.startswith("shop got slower after the deploy of 1: job.py lasts 9 s per run, was 1.")
 
 
-@pytest.mark.parametrize(
-    ("levels_ms", "start"),
-    [
-        pytest.param([*[100] * 30, *[500] * 3] * 2 + [100] * 17 + [200] * 7, 83, id="several earlier spikes"),
-        pytest.param([60] * 10 + [100] * 80, None, id="a dip at the start of the period"),
-    ],
-)
-def test_short_disturbances_of_the_baseline_neither_hide_nor_cause_a_rise(levels_ms, start):
-    calls = np.full(len(levels_ms), 60.0)
-    point = duration_rise(calls, calls * 1e6 * np.array(levels_ms))
-    assert (point and point.step) == start
+def order(*work):
+    return [View("POST /order", 0.3, (Work("order", 10, 20), *work))]
 
 
-@pytest.mark.parametrize(("baseline_minutes", "is_found"), [(19, False), (20, True)])
-def test_a_rise_needs_twenty_calls_in_its_baseline(baseline_minutes, is_found):
-    calls = np.array([1.0] * baseline_minutes + [10.0] * 10)
-    levels_ms = np.array([100] * baseline_minutes + [400] * 10)
+HANGING = Work("pause", 30, 0, 3000)
 
-    assert (duration_rise(calls, calls * 1e6 * levels_ms) is not None) is is_found
+
+def test_a_severe_release_is_listed_within_two_minutes_and_stays_one_finding_after_its_verdict():
+    traffic = Traffic()
+    run(traffic, 0, 4, order(), version="1")
+    run(traffic, 4, 17, order(HANGING))
+    [early], [later] = (state.findings for state in states(traffic, 6, 17))
+
+    assert (early.kind, later.kind) == (FindingKind.RISE, FindingKind.RELEASE)
+    assert early.title == later.title == "POST /order in 2"
+    for finding in (early, later):
+        [evidence] = (entry for entry in finding.evidence if entry.is_severe)
+        assert (evidence.release, evidence.site.line, evidence.since_ms) == ("2", 30, traffic.start_ms + 4 * 60_000)
+
+
+def test_the_slow_first_calls_of_new_processes_are_no_rise():
+    traffic = Traffic()
+    run(traffic, 0, 13, order())
+    first_call = [replace(order(HANGING, HANGING)[0], per_second=0.1)]
+    for process in range(24):
+        serve(traffic, (600 + 5 * process, 601 + 5 * process), first_call, replay=True, process=str(process))
+    [state] = states(traffic, 12)
+    assert state.findings == []
+    assert state.suspects == ("shop",)
+
+
+def test_a_slowdown_and_the_failures_that_come_with_it_each_have_their_own_line():
+    traffic = Traffic()
+    run(traffic, 0, 6, order(CHARGE))
+    run(traffic, 6, 9, order(replace(CHARGE, wait_ms=4000), replace(FAILING, chance=0.6)))
+    [state] = states(traffic, 9)
+    causes = [finding.cause for finding in state.findings]
+    assert causes == ["loan (views.py:91): KeyError", "pay (views.py:20): bank:443"]
+    [destination] = state.findings[1].evidence[0].destinations
+    assert (destination.destination, destination.share) == ("bank:443", pytest.approx(1, abs=0.02))
+
+
+def test_a_nightly_script_is_compared_with_earlier_nights():
+    script = SimulatedProcess((("process", "0"), ("service_name", "shop")))
+    for nights_ago, seconds in zip(range(6, -1, -1), [10, 11, 9, 10, 10, 50, 50], strict=True):
+        script.run(-86_400 * nights_ago - 120, seconds, 1)
+    [finding] = (finding for finding in tenant_of(script).findings() if finding.kind is FindingKind.RISE)
+    assert (finding.change, finding.chart.label) == ("10 s → 50 s", "mean duration, 6 days")

@@ -1,0 +1,303 @@
+"""Follows one measure of one handler from check to check: a rise begins, ends and may return. It reads no profiles."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+import msgspec
+import numpy as np
+from msgspec.structs import replace
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
+from ingest.insights.findings.findings import DestinationShare
+from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate
+from ingest.insights.findings.thresholds import (
+    BASELINE_STEPS,
+    BURST_MS,
+    CLEAR_SCORE,
+    INTERMITTENT,
+    INTERMITTENT_EPISODES,
+    LASTING,
+    MAX_INDEPENDENT_CALLS,
+    MAX_RISE_CALLS,
+    MAX_RISE_MS,
+    MIN_BAD_CALLS,
+    MIN_BAD_FRACTION,
+    MIN_BASELINE_CALLS,
+    MIN_RISES,
+    MIN_RUN_RISE,
+    RELAPSE_MS,
+    SEVERE_TIME,
+    SUDDEN,
+    UNPRECEDENTED,
+    RisePattern,
+    RiseSize,
+)
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+
+#: Returns how many calls of a period took at least some nanoseconds, or None if only their mean is known.
+SlowCallCounter = Callable[[Period, float], float | None]
+
+
+class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """A rise of one measure of one handler. Version 0.10 decodes it too, and needs the fields without a default."""
+
+    handler: Handler
+    measure: Measure
+    release: str  #: the release that has most of the rise
+    since_ms: int
+    before: float  #: the usual mean per call
+    after: float  #: the mean during the episodes, as far as the last check read them
+    excess: float  #: nanoseconds or failures per minute, for ranking
+    detected_ms: int = 0
+    noise: float = 0.0  #: of the usual level
+    baseline_ms: Period = (0, 0)
+    interval_ms: int = 0  #: the usual time between two calls
+    episodes: tuple[Period, ...] = ()
+    is_over: bool = False
+    is_severe: bool = False
+    is_of_runs: bool = False  #: of a script
+    values: tuple[float | None, ...] = ()  #: for a chart: the mean in each minute, or in each step of a rare handler
+    charted_ms: int = 0  #: the time that ``values`` cover
+    is_deploy: bool = False  #: it began with ``release``
+    explained_ms: int = 0  #: the end of the profiles from which the fields below were looked up
+    site: CallSite | None = None  #: the line that accounts for it
+    cause: str = ""  #: that line and what it calls, in short
+    detail: str = ""  #: only what it calls or raises
+    is_statement: bool = False  #: ``detail`` is SQL
+    destinations: tuple[DestinationShare, ...] = ()
+    outlier: str = ""  #: such as ``host web-2``
+
+    @property
+    def last_ms(self) -> int:
+        """The end of the latest high step."""
+        return self.episodes[-1][1] if self.episodes else self.since_ms
+
+    @property
+    def lifetime_ms(self) -> int:
+        """How long the rise is listed at most, and how long baselines leave it out after its end."""
+        return max(MAX_RISE_MS, MAX_RISE_CALLS * self.interval_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class RiseTracker:
+    """One check of one series."""
+
+    handler: Handler
+    measure: Measure
+    history: StepTotals  #: the hours before ``recent``
+    recent: StepTotals  #: the minutes until now, or a script's runs
+    count_slow_calls: SlowCallCounter
+    now_ms: int
+    is_of_runs: bool = False
+
+    def rises(self, known: Sequence[Rise]) -> list[Rise]:
+        """Return the rises of the series, given those of the last check. All but the last are over."""
+        ended = [rise for rise in known if rise.is_over and self.now_ms - rise.last_ms <= rise.lifetime_ms]
+        if ongoing := next((rise for rise in known if not rise.is_over), None):
+            return ended if self._is_expired(ongoing) else [*ended, self._followed(ongoing)]
+        candidates = self._candidates([episode for rise in ended for episode in rise.episodes])
+        current = (_after(rise, ended) for rise in candidates if not self._is_expired(rise))
+        new = next((rise for rise in map(self._followed, filter(None, current)) if not rise.is_over), None)
+        if new is None:
+            return ended
+        if ended and new.since_ms - ended[-1].last_ms <= RELAPSE_MS and not self._is_expired(ended[-1]):
+            first = ended.pop()
+            new = replace(
+                new,
+                since_ms=first.since_ms,
+                detected_ms=first.detected_ms,
+                baseline_ms=first.baseline_ms,
+                episodes=_joined((*first.episodes, *new.episodes)),
+            )
+        return [*ended, new]
+
+    def is_suspect(self) -> bool:
+        """Return whether a severe rise seems to begin, so that a few more calls could decide it."""
+        size = RiseSize(self._severe_mean.factor, self._severe_mean.added / 2)
+        steps, pattern = self._extended(self.history, self.recent), SUDDEN._replace(min_evidence=CLEAR_SCORE)
+        if (point := find_rise(steps, self._model, size, pattern)) is None:
+            return False
+        is_fresh = self.now_ms - point.since.period[0] < BURST_MS
+        return is_fresh and bool(point.since.calls.sum() >= MIN_BAD_CALLS and (point.scores > 0).sum() > 1)
+
+    @property
+    def _model(self) -> type[UsualLevel]:
+        return UsualRate if self.measure is Measure.FAILURES else UsualAmount
+
+    def _is_expired(self, rise: Rise) -> bool:
+        return self.now_ms - rise.since_ms > rise.lifetime_ms
+
+    def _is_job(self, interval_ms: int) -> bool:
+        """Whether the series has the durations of a script, or of a task so rare that each run is an observation."""
+        is_rare_task = self.handler.label == LABEL_TASK and interval_ms > 1.5 * MS_PER_MINUTE
+        return self.measure is Measure.DURATION and (self.is_of_runs or is_rare_task)
+
+    def _extended(self, history: StepTotals, recent: StepTotals) -> StepTotals:
+        """Return the recent steps, after as many hours as a baseline needs. A small failure rate needs many calls."""
+        missing = BASELINE_STEPS - (0 if self.measure is Measure.FAILURES else len(recent))
+        return history[-missing:] + recent if missing > 0 else recent
+
+    # ---------------------------------------------------------------------------------------------------------- start
+
+    def _candidates(self, incidents: Sequence[Period]) -> Iterator[Rise]:
+        """Yield the rises that the series shows without its earlier ``incidents``, the most urgent pattern first."""
+        history, recent, size = self.history, self.recent, MIN_RISES[self.measure]
+        if incidents:
+            history, recent = (steps[~steps.overlaps(incidents)] for steps in (history, recent))
+        steps = self._extended(history, recent)
+        if may_have_risen(steps, size):
+            if (rise := self._rise(steps, self._severe_mean, SUDDEN)) and rise.is_severe:
+                yield rise
+            tests = [(MIN_RUN_RISE, UNPRECEDENTED)] if self._is_job(steps.interval_ms) else []
+            tests += [(size, LASTING), (size, INTERMITTENT)]
+            yield from filter(None, (self._rise(steps, *test) for test in tests))
+        if len(history) and recent.calls.sum() >= MAX_INDEPENDENT_CALLS:
+            # A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour.
+            half = len(recent) // 2
+            hours = history + recent[:half].summed() + recent[half:].summed()
+            if rise := self._rise(hours, size._replace(factor=max(size.factor, MIN_RUN_RISE.factor)), UNPRECEDENTED):
+                yield replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
+
+    def _rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
+        if (point := find_rise(steps, self._model, size, pattern)) is None:
+            return None
+        baseline, usual, since, scores = point
+        runs = true_runs(scores > 0) if pattern.has_pauses else point.episodes
+        is_severe = self._is_severe(since[runs[-1]], usual)
+        # A queue may be meant to fill with a daily batch. No other severe trouble is excused by being regular.
+        if (not is_severe or self.measure is Measure.QUEUE_TIME) and self._is_daily(point):
+            return None
+        is_late = baseline.ends > baseline.ends[-1] - RELAPSE_MS
+        is_late[-MIN_BASELINE_CALLS:] = True
+        return Rise(
+            handler=self.handler,
+            measure=self.measure,
+            release="",
+            since_ms=since[runs[0]].period[0],
+            before=usual.mean,
+            after=since[scores > 0].mean,
+            excess=0.0,
+            detected_ms=self.now_ms,
+            noise=usual.noise,
+            baseline_ms=self._longest_part(baseline[is_late]),
+            interval_ms=baseline.interval_ms,
+            episodes=tuple(since[run].period for run in runs),
+            is_severe=is_severe,
+            is_of_runs=self.is_of_runs,
+        )
+
+    def _longest_part(self, baseline: StepTotals) -> Period:
+        """Return the longest period of a baseline that no earlier incident interrupts."""
+        steps = self.history + self.recent
+        parts = true_runs(np.isin(steps.starts, baseline.starts))
+        return steps[max(parts, key=lambda part: part.stop - part.start)].period
+
+    def _is_daily(self, point: ChangePoint) -> bool:
+        """Return whether the level was about as high at this time on both of the two days before."""
+        start_ms, level = point.since.period[0], point.since[-2:].mean
+        earlier = self.history[self.history.ends <= start_ms]
+        days = ((start_ms - ago_ms, self.now_ms + MS_PER_HOUR - ago_ms) for ago_ms in (MS_PER_DAY, 2 * MS_PER_DAY))
+        peaks = (earlier.means[earlier.overlaps([day])].max(initial=0) for day in days)
+        return bool(min(peaks) >= (point.usual.mean + max(level, point.since.mean)) / 2)
+
+    # ------------------------------------------------------------------------------------------------------- severity
+
+    @property
+    def _severe_mean(self) -> RiseSize:
+        """The smallest rise of the mean that a severe incident causes."""
+        if self.measure is Measure.FAILURES:
+            return RiseSize(1, MIN_BAD_FRACTION)
+        return RiseSize(1 + MIN_BAD_FRACTION * (SEVERE_TIME.factor - 1), MIN_BAD_FRACTION * SEVERE_TIME.added)
+
+    def _is_severe(self, episode: StepTotals, usual: UsualLevel) -> bool:
+        """Return whether many of the latest calls failed or were far too slow. One outlier can multiply a mean."""
+        is_needed = episode.calls[::-1].cumsum()[::-1] - episode.calls < MAX_INDEPENDENT_CALLS
+        is_needed[-2:] = True
+        steps = episode[is_needed & (episode.ends > self.now_ms - RELAPSE_MS)]
+        calls = float(steps.calls.sum())
+        if calls < MIN_BAD_CALLS or steps.mean < self._severe_mean.above(usual.mean):
+            return False
+        if self.measure is Measure.FAILURES:
+            return bool(steps.totals.sum() >= MIN_BAD_CALLS)
+        # Two standard errors of tolerance, or half of the incidents at the limit would be missed.
+        error = math.sqrt(usual.noise * (1 / calls + 1 / MAX_INDEPENDENT_CALLS))
+        limit_ns = SEVERE_TIME.above(usual.mean) / (1 + 2 * error)
+        slow_calls = self.count_slow_calls(steps.period, limit_ns) if self.measure is Measure.DURATION else None
+        if slow_calls is None:
+            slow_calls = float(steps.calls[steps.means >= limit_ns].sum())
+        return slow_calls >= max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls)
+
+    # ------------------------------------------------------------------------------------------------------------ end
+
+    def _followed(self, rise: Rise) -> Rise:
+        """Return a rise with its latest steps, and with its end if it is over."""
+        steps = self._extended(self.history, self.recent)
+        *earlier, (start_ms, _) = rise.episodes or [(rise.since_ms, 0)]
+        latest = steps[steps.ends > start_ms]
+        if not len(latest):
+            return replace(rise, is_over=self._is_abandoned(rise))
+        usual = self._model(rise.before, rise.noise or self._model.fit(steps).noise)
+        level = max(rise.after, MIN_RISES[self.measure].above(rise.before))
+        end = self._recovery(rise, latest, usual, level)
+        is_over = end < len(latest)
+        if len(rise.episodes) >= INTERMITTENT_EPISODES:
+            runs = true_runs((usual.scores(latest, level) >= CLEAR_SCORE) & (latest.ends >= rise.last_ms))
+            episodes = _joined((*rise.episodes, *(latest[run].period for run in runs)))
+            pause_ms = max((later[0] - episode[1] for episode, later in pairwise(episodes)), default=0)
+            is_over &= self.now_ms - episodes[-1][1] > min(RELAPSE_MS, pause_ms + BURST_MS)
+        else:
+            episodes = (*earlier, (start_ms, int(latest.ends[max(end, 1) - 1])))
+        rise = replace(rise, episodes=tuple((start, min(stop, self.now_ms)) for start, stop in episodes))
+        if is_over or self._is_abandoned(rise):
+            return replace(rise, is_over=True)
+        high = steps[steps.overlaps(episodes) & (steps.starts >= rise.since_ms)]
+        if not len(high):
+            return rise
+        if 2 * high.mean < rise.before + MIN_RISES[self.measure].above(rise.before):  # it has faded away
+            return replace(rise, is_over=True)
+        excess = (high.mean - rise.before) * float(high.calls.sum() * MS_PER_MINUTE / (high.ends[-1] - high.starts[0]))
+        return replace(rise, after=high.mean, excess=excess, is_severe=rise.is_severe or self._is_severe(latest, usual))
+
+    def _is_abandoned(self, rise: Rise) -> bool:
+        """Return whether the calls have stopped, so that no recovery will be seen."""
+        return self.now_ms - rise.last_ms > max(MS_PER_HOUR, MAX_RISE_CALLS * rise.interval_ms)
+
+    def _recovery(self, rise: Rise, steps: StepTotals, usual: UsualLevel, level: float) -> int:
+        """Return the step from which the series is back at its usual level, or its length."""
+        scores = -usual.scores(steps, level)
+        # A step that is lower than the incident but still clearly high is no sign of recovery.
+        is_high = usual.scores(steps, min(level, 2 * MIN_RISES[self.measure].above(usual.mean))) >= CLEAR_SCORE
+        scores[is_high] = np.minimum(scores[is_high], -CLEAR_SCORE)
+        if self._is_job(rise.interval_ms):
+            limit, needed = np.full(len(steps), CLEAR_SCORE), CLEAR_SCORE
+        elif rise.is_severe:  # every other call may be normal during the incident too
+            limit, needed = steps.calls * math.log(2), 2 * CLEAR_SCORE
+        else:
+            limit, needed = np.full(len(steps), CLEAR_SCORE), LASTING.min_evidence
+        end, evidence = strongest_suffix(np.minimum(scores, limit))
+        return end if evidence >= needed else len(steps)
+
+
+def _after(rise: Rise, ended: Sequence[Rise]) -> Rise | None:
+    """Return the part of a rise that follows the ended ones, if any. The test saw the series without their steps."""
+    limit_ms = ended[-1].last_ms if ended else 0
+    episodes = tuple((max(start_ms, limit_ms), end_ms) for start_ms, end_ms in rise.episodes if end_ms > limit_ms)
+    return replace(rise, since_ms=episodes[0][0], episodes=episodes) if episodes else None
+
+
+def _joined(periods: Sequence[Period]) -> tuple[Period, ...]:
+    """Merge the periods that touch. They must be ordered by their ends."""
+    joined = list(periods[:1])
+    for start_ms, end_ms in periods[1:]:
+        if start_ms <= joined[-1][1]:
+            joined[-1] = joined[-1][0], end_ms
+        else:
+            joined.append((start_ms, end_ms))
+    return tuple(joined)
