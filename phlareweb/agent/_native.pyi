@@ -39,6 +39,7 @@ def hook_calls(
     awaiting: ContextVar[object],
     ensure_started: Callable[[], None],
     reattach: Callable[[], None],
+    is_own_error: Callable[[BaseException], bool],
     /,
 ) -> None:
     """Supply the slow paths of calls and queries, which run in the program's threads.
@@ -138,11 +139,11 @@ def hook_locks(
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
 
 def observe_queries(
-    owner: type, method: str, observer: Callable[[object, int, int, bool], None], skip: ContextVar[bool], /
+    owner: type, method: str, observer: Callable[[object, int, int, bool], None], timing: object, /
 ) -> bool:
     """After each call of a C method, pass its first argument, duration, weight and failure to ``observer``.
 
-    Calls are not observed while ``skip`` is true.
+    Calls are not observed while the context variable ``timing`` has the ``Timing`` of a query.
     """
 
 def hook_allocators() -> bool:

@@ -6,13 +6,13 @@ import os
 import sys
 from _thread import get_ident
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
 from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.errors import is_own_error, suppress_own
 
 Hook = Callable[[Any], None]
 
@@ -47,13 +47,13 @@ class ImportHooks:
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if path is None:
-            with suppress(Exception):
+            with suppress_own(Exception):
                 self.on_import([name])
         # The import hooks of tracing libraries search again in the same way, and so come back here.
         if name not in self._hooks or (search := (get_ident(), name)) in self._searching:
             return None
-        self._searching.add(search)
         try:
+            self._searching.add(search)
             finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
             spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
         finally:
@@ -85,6 +85,8 @@ def _call(hook: Hook, module: ModuleType) -> None:
     try:
         hook(module)
     except Exception as error:
+        if not is_own_error(error):
+            raise
         report_unsupported(module.__name__, f"{type(error).__name__}: {error}")
 
 

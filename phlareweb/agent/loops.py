@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
-from contextlib import suppress
-from functools import wraps
 from threading import get_native_id
 from typing import Any, Protocol
+
+from phlareweb.agent.wrapping import wrap
 
 
 class LoopWatcher(Protocol):
@@ -31,19 +31,16 @@ class RunningLoops:
 
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap the asyncio function that every event loop implementation calls when a loop starts or stops running."""
-        set_running_loop = asyncio.events._set_running_loop
 
-        @wraps(set_running_loop)
-        def _set_running_loop(loop: Any, /) -> None:
-            set_running_loop(loop)
-            with suppress(Exception):
-                if loop is None:
-                    self._remove(get_native_id())
-                else:
-                    self._add(loop, is_in_callback=False)
+        def note_loop(_result: None, loop: Any) -> None:
+            if loop is None:
+                self._remove(get_native_id())
+            else:
+                self._add(loop, is_in_callback=False)
 
         self.asyncio, self.need_discovery = asyncio, "uvloop" in sys.modules
-        asyncio._set_running_loop = asyncio.events._set_running_loop = _set_running_loop
+        wrap(asyncio.events, "_set_running_loop", after=note_loop)
+        asyncio._set_running_loop = asyncio.events._set_running_loop
 
     def restart(self, sampler: LoopWatcher) -> None:
         """Reset the tracker for the newly started ``sampler``.

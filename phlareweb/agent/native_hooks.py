@@ -7,9 +7,7 @@ import _thread
 import gc
 import sys
 import threading
-from collections.abc import Callable
 from contextlib import suppress
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent import _native
@@ -17,6 +15,7 @@ from phlareweb.agent.config import AgentConfig, LockLabel
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.lock_sites import creation_site
+from phlareweb.agent.wrapping import Scope, wrap
 
 #: Of the two ids of ``sys.monitoring`` that are not reserved for a kind of tool, the one that is tried last.
 _MONITORING_TOOL = 4
@@ -36,16 +35,13 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
 
 def _hook_signals() -> None:
     """Wrap ``signal.signal``, so that the timers move to another signal when the program takes theirs."""
-    set_handler = _signal.signal
 
-    @wraps(set_handler)
-    def signal(number: Any, handler: Any, /) -> Any:
+    def yield_signal(number: Any, handler: Any) -> None:
         # SIGURG may be reset: it is then ignored until the sampler claims it again.
         if type(number) is int and 0 < number < _signal.NSIG and (number, handler) != (_signal.SIGURG, _signal.SIG_DFL):
             _native.yield_signal(number)
-        return set_handler(number, handler)
 
-    _signal.signal = signal
+    wrap(_signal, "signal", before=yield_signal)
 
 
 def _hook_locks(label: LockLabel) -> None:
@@ -65,43 +61,39 @@ def _hook_exceptions() -> None:
             sys.monitoring.set_events(_MONITORING_TOOL, sys.monitoring.events.RAISE)
 
 
+class _GreenletLink(Scope):
+    def enter(self) -> None:
+        _native.link_stacks(True)
+
+    def abort(self, error: BaseException | None) -> None:
+        _native.link_stacks(False)
+
+
 def _hook_sqlalchemy_greenlets(_module: Any) -> None:
     """Asynchronous SQLAlchemy works in greenlets, whose own stacks lack the coroutines that await them.
 
     The sampler cannot follow the parent's frames: some are on a part of the C stack that the greenlet may overwrite.
     """
-
-    def linking(original: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(original)
-        def resume(*arguments: Any, **keywords: Any) -> Any:
-            try:
-                _native.link_stacks(True)
-                return original(*arguments, **keywords)
-            finally:
-                _native.link_stacks(False)
-                del arguments  # a thrown exception and this frame would form a reference cycle
-
-        return resume
-
     if (module := sys.modules.get("greenlet")) is not None:
         for kind in module.greenlet.__subclasses__():
             if kind.__module__.startswith("sqlalchemy."):
-                kind.switch, kind.throw = linking(kind.switch), linking(kind.throw)
+                wrap(kind, "switch", around=_GreenletLink)
+                wrap(kind, "throw", around=_GreenletLink)
+
+
+class _TaskWait(Scope):
+    _outer: object = (0, 0, 0)  # no wait
+
+    def enter(self) -> None:
+        self._outer = _native.begin_task_wait()
+
+    def abort(self, error: BaseException | None) -> None:
+        _native.end_task_wait(self._outer)
 
 
 def _hook_async_to_sync(module: Any) -> None:
     """A thread waits here for an asynchronous view. What it runs for the view meanwhile has another context."""
-    original = module.CurrentThreadExecutor.run_until_future
-
-    @wraps(original)
-    def run_until_future(*arguments: Any, **keywords: Any) -> Any:
-        outer = _native.begin_task_wait()
-        try:
-            return original(*arguments, **keywords)
-        finally:
-            _native.end_task_wait(outer)
-
-    module.CurrentThreadExecutor.run_until_future = run_until_future
+    wrap(module.CurrentThreadExecutor, "run_until_future", around=_TaskWait)
 
 
 def _hook_allocators(import_hooks: ImportHooks) -> None:

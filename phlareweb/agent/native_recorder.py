@@ -16,6 +16,7 @@ from phlareweb.agent.decoding.ring import RingReader
 from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.channel import Channel, report_once
+from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
@@ -70,6 +71,7 @@ class NativeRecorder(Recorder):
             awaiting,
             ensure_started,
             self._reattach,
+            is_own_error,
         )
         if not (_measure_layout() and _reads_stacks_correctly()):
             raise OSError("this build of Python has an unknown memory layout")
@@ -170,6 +172,8 @@ class NativeRecorder(Recorder):
             self._attach()
             self.add_imports(list(sys.modules))
         except OSError as error:
+            if not is_own_error(error):
+                raise
             report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
 
 

@@ -7,8 +7,9 @@ that name, but OpenTelemetry's module does not. OpenTelemetry puts its module fi
 from __future__ import annotations
 
 import os
-from functools import wraps
 from typing import Any
+
+from phlareweb.agent.wrapping import wrap
 
 MODULE = "opentelemetry.instrumentation.auto_instrumentation"
 
@@ -17,21 +18,8 @@ _INJECTED = os.path.join("phlareweb", "agent", "injected")
 
 def hook_opentelemetry(module: Any) -> None:
     """Restore the order of PYTHONPATH in the two places where OpenTelemetry changes it."""
-    execl, initialize = module.execl, module.initialize
-
-    @wraps(execl)
-    def execl_in_order(*arguments: Any) -> Any:
-        _put_profiler_first()
-        return execl(*arguments)
-
-    @wraps(initialize)
-    def initialize_in_order(*arguments: Any, **keywords: Any) -> Any:
-        try:
-            return initialize(*arguments, **keywords)
-        finally:
-            _put_profiler_first()
-
-    module.execl, module.initialize = execl_in_order, initialize_in_order
+    wrap(module, "execl", before=_put_profiler_first)
+    wrap(module, "initialize", after=lambda _result: _put_profiler_first())
 
 
 def _put_profiler_first() -> None:

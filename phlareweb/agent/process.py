@@ -12,6 +12,7 @@ from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import application_package, program_name, project_folder
 from phlareweb.agent.delivery.protocol import PROJECT_VARIABLE
 from phlareweb.agent.delivery.validation import is_server_url
+from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.integrations.registry import register_integrations
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.release import detect_release
@@ -85,6 +86,8 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
         install(replace(config, url=url, application=application or config.application, is_injected=is_injected))
         return start()
     except Exception as error:
+        if not is_own_error(error):
+            raise
         report_once(f"not profiled: {type(error).__name__}: {error}")
         return False
 

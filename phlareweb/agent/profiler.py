@@ -12,14 +12,14 @@ import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from functools import wraps
 from types import FrameType
-from typing import Any, NoReturn
+from typing import Any
 
 from phlareweb.agent.calls import Call, failure_stack
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
+from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
@@ -29,6 +29,7 @@ from phlareweb.agent.recorder import QueryCounter, Recorder
 from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
+from phlareweb.agent.wrapping import wrap
 
 
 class ProcessProfiler:
@@ -83,6 +84,8 @@ class ProcessProfiler:
             try:
                 self._start()
             except Exception as error:
+                if not is_own_error(error):
+                    raise
                 report_once(f"not profiled: {type(error).__name__}: {error}")
 
     def when_running(self, function: Callable[[], None]) -> None:
@@ -184,6 +187,8 @@ class ProcessProfiler:
         except ImportError:
             cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
         except OSError as error:
+            if not is_own_error(error):
+                raise
             cause = f"cannot be used ({error})"
         from phlareweb.agent.fallback import recorder as fallback
 
@@ -201,29 +206,23 @@ class ProcessProfiler:
                 before=lambda: add_fork_filter(recorder.own_threads) if self.is_running else None,
                 after_in_child=remove_fork_filter,
             )
-        exit_now, set_ident = os._exit, threading.Thread._set_ident  # type: ignore[attr-defined]
 
-        # The children of multiprocessing, Celery and RQ end this way, without running `atexit`.
-        @wraps(exit_now)
-        def _exit(status: int) -> NoReturn:
-            try:
+        def before_hard_exit(status: object) -> None:
+            # Without the profiler the process would be gone, so no exception may keep it alive.
+            with suppress(BaseException):
                 if self.is_running and isinstance(status, int):
                     recorder.prepare_hard_exit()
                     self._exit(status & 0xFF)
-            finally:
-                exit_now(status)
 
-        # Every new thread calls this first. Unlike a wrapper around `run`, it leaves no frame in the thread's stack.
-        @wraps(set_ident)
-        def _set_ident(thread: threading.Thread) -> None:
-            set_ident(thread)
+        def add_thread(_result: None, thread: threading.Thread) -> None:
             if self._has_started:
-                with suppress(Exception):
-                    recorder.add_thread(thread.name)
+                recorder.add_thread(thread.name)
 
-        _exit.__module__ = "os"  # pickle looks the function up there; `posix` still has the original
-        os._exit = _exit
-        threading.Thread._set_ident = _set_ident  # type: ignore[attr-defined]
+        # The children of multiprocessing, Celery and RQ end this way, without running `atexit`.
+        wrap(os, "_exit", before=before_hard_exit)
+        os._exit.__module__ = "os"  # pickle looks the function up there; `posix` still has the original
+        # Every new thread calls this first. Unlike a wrapper around `run`, it leaves no frame in the thread's stack.
+        wrap(threading.Thread, "_set_ident", after=add_thread)
 
     def _after_fork(self) -> None:
         if self._has_started and not _precedes_exec(sys._getframe().f_back):

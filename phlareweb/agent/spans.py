@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import sys
 from contextvars import ContextVar
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs
+from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.wrapping import wrap
 
 MODULE = "opentelemetry.context.contextvars_context"
 
@@ -33,20 +34,8 @@ def follow_spans(module: Any) -> None:
     thread or task the span is current.
     """
     runtime = module.ContextVarsRuntimeContext
-    original_attach, original_detach = runtime.attach, runtime.detach
-
-    @wraps(original_attach)
-    def attach(self: Any, context: Any) -> Any:
-        token = original_attach(self, context)
-        current_span.set(_span_of(context))
-        return token
-
-    @wraps(original_detach)
-    def detach(self: Any, token: Any) -> None:
-        original_detach(self, token)
-        current_span.set(_span_of(self.get_current()))
-
-    runtime.attach, runtime.detach = attach, detach
+    wrap(runtime, "attach", after=lambda _token, _self, context: current_span.set(_span_of(context)))
+    wrap(runtime, "detach", after=lambda _result, self: current_span.set(_span_of(self.get_current())))
 
 
 def _span_of(context: Any) -> bytes:
@@ -57,5 +46,7 @@ def _span_of(context: Any) -> bytes:
     try:
         span = sys.modules["opentelemetry.trace"].get_current_span(context).get_span_context()
         return int.to_bytes(span.trace_id << 64 | span.span_id, 24) if span.trace_flags.sampled else NO_SPAN
-    except Exception:  # the program uses contexts without traces, or a test has mocked the span
+    except Exception as error:  # the program uses contexts without traces, or a test has mocked the span
+        if not is_own_error(error):
+            raise
         return NO_SPAN

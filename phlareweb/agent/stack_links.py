@@ -9,16 +9,17 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextvars import ContextVar
-from functools import partial, wraps
+from functools import partial
 from typing import Any
 
 from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.wrapping import Assignment, Scope, wrap
 
 #: Links are nested at most this deeply, or tasks that start their successors would have endless stacks.
 #: ``native/tasks.c`` has the same value.
 MAX_LINK_DEPTH = 8
 #: The function in which an eager task starts, on top of its parent's frames.
-TASK_STARTER = "StackLinks.hook_loop.<locals>.create_linked_task"
+TASK_STARTER = "create_task_wrapper"
 
 #: The link of the current asyncio task.
 task_link: ContextVar[object] = ContextVar("phlare_task_link", default=None)
@@ -34,21 +35,16 @@ class StackLinks:
 
     def hook_loop(self, loop_class: Any) -> None:
         """Wrap the method that ``gather``, ``TaskGroup``, ``wait_for`` and AnyIO all use to start a task."""
-        create_task, current_task = loop_class.create_task, sys.modules["asyncio"].current_task
+        current_task = sys.modules["asyncio"].current_task
 
-        @wraps(create_task)
-        def create_linked_task(loop: Any, /, *arguments: Any, **keywords: Any) -> Any:
+        def link_task(loop: Any) -> Scope | None:
             if running_call() is None:
-                return create_task(loop, *arguments, **keywords)
+                return None
             # A task that no task starts, as in `asyncio.run` or `async_to_sync`, continues the thread that waits.
             link = None if current_task(loop) is None else self.capture_link() or task_link.get()
-            token = task_link.set(link)
-            try:
-                return create_task(loop, *arguments, **keywords)
-            finally:
-                task_link.reset(token)
+            return Assignment(task_link, link)
 
-        loop_class.create_task = create_linked_task
+        wrap(loop_class, "create_task", around=link_task)
 
     def job(self, call: Call, function: Callable[..., Any]) -> Callable[..., Any]:
         """Return ``function`` as a part of ``call``, for another thread to run on behalf of the current stack."""

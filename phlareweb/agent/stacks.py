@@ -31,8 +31,3 @@ def cut(frames: Sequence[Frame]) -> Stack:
     if len(frames) <= MAX_FRAMES:
         return tuple(frames)
     return (*frames[: MAX_FRAMES - ROOT_FRAMES - 1], TRUNCATED, *frames[-ROOT_FRAMES:])
-
-
-def without_dispatch(query_stack: Stack) -> Stack:
-    """Remove the leaf in which SQLAlchemy notifies the profiler of a query. It would be shown with the query's time."""
-    return query_stack[1:] if query_stack and query_stack[0][1].endswith("/sqlalchemy/event/attr.py") else query_stack

@@ -5,14 +5,14 @@ from __future__ import annotations
 import gc
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from contextvars import Context
-from functools import wraps
 from typing import Any
 from weakref import WeakSet
 
+from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.labels import NO_LABELS, current
 from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.wrapping import Assignment, Scope, wrap
 
 
 class TaskNames:
@@ -21,20 +21,22 @@ class TaskNames:
     def __init__(self, loops: RunningLoops) -> None:
         self._loops = loops
         self.greenlets: WeakSet[Any] = WeakSet()
+        # The set's own callback is Python code, which would lose an exception that arrives meanwhile.
+        vars(self.greenlets)["_remove"] = vars(self.greenlets)["data"].discard
         #: Called once, when the next greenlet starts.
         self.on_first_greenlet: Callable[[], None] | None = None
 
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap asyncio's task creation to store each task's name in its context, where the sampler can read it."""
-        asyncio.create_task = asyncio.tasks.create_task = self._naming(asyncio.tasks.create_task)
-        for owner in (asyncio.BaseEventLoop, asyncio.TaskGroup):
-            owner.create_task = self._naming(owner.create_task)
+        for owner in (asyncio.tasks, asyncio.BaseEventLoop, asyncio.TaskGroup):
+            wrap(owner, "create_task", around=self._name_task)
+        asyncio.create_task = asyncio.tasks.create_task
 
     def hook_gevent(self, gevent: Any) -> None:
         """Label each new greenlet with its name, using a callback that gevent provides."""
 
         def on_spawn(greenlet: Any) -> None:
-            with suppress(Exception):
+            with suppress_own(Exception):
                 if greenlet.gr_context is None:
                     context = greenlet.gr_context = Context()
                     context.run(current.set, NO_LABELS.for_task(_name_of_greenlet(greenlet)))
@@ -45,20 +47,10 @@ class TaskNames:
 
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
-    def _naming(self, create_task: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(create_task)
-        def create_named_task(*arguments: Any, **keywords: Any) -> Any:
-            if self._loops.need_discovery:
-                self._loops.discover()
-            if not keywords or type(name := keywords.get("name")) is not str:
-                return create_task(*arguments, **keywords)
-            token = current.set(current.get().for_task(name))
-            try:
-                return create_task(*arguments, **keywords)
-            finally:
-                current.reset(token)
-
-        return create_named_task
+    def _name_task(self, *, name: object) -> Scope | None:
+        if self._loops.need_discovery:
+            self._loops.discover()
+        return Assignment(current, current.get().for_task(name)) if type(name) is str else None
 
 
 def _name_of_greenlet(greenlet: Any) -> str:
@@ -76,5 +68,5 @@ def follow_rename(task: Any) -> None:
     if asyncio._get_running_loop() is not None and asyncio.current_task() is task:
         current.set(renamed)
     else:
-        with suppress(RuntimeError):  # the context is entered in another thread
+        with suppress_own(RuntimeError):  # the context is entered in another thread
             context.run(current.set, renamed)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from types import CodeType, FrameType
 from typing import Any
 from weakref import ref
 
 from phlareweb.agent.delivery.profiles import Frame
+from phlareweb.agent.errors import suppress_own
 
 #: Pairs of a line of generated code and the template's line from there on, in ascending order.
 LineMap = tuple[tuple[int, int], ...]
@@ -38,7 +38,7 @@ def register_renderer(code: CodeType) -> None:
 
 def register_node(node: object, frame: Frame) -> None:
     """Set the template's name, path and line for a node. A node that allows no weak reference is ignored."""
-    with suppress(TypeError):
+    with suppress_own(TypeError):
         _register(node, *frame)
 
 

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 from phlareweb.agent.decoding.symbols import CodeInfo, HashedStack, SymbolTable, is_profiler_frame
 from phlareweb.agent.delivery.profiles import Samples, Stack
 from phlareweb.agent.spans import NO_SPAN
-from phlareweb.agent.stacks import without_dispatch
 
 # The values of `enum event_kind` in native/log.h. Times are nanoseconds.
 RESET = 0  #: all function ids are invalid from here on
@@ -218,7 +217,7 @@ class EventDecoder:
 
 
 def _without_profiler(stack: Stack) -> Stack:
-    return HashedStack(without_dispatch(tuple([frame for frame in stack if not is_profiler_frame(frame)])))
+    return HashedStack([frame for frame in stack if not is_profiler_frame(frame)])
 
 
 def _string(data: bytes, character_size: int) -> str:

@@ -19,6 +19,7 @@ from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.program_name import run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
+from phlareweb.agent.errors import is_own_error, suppress_own
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
 _SEND_SECONDS = 1.0
@@ -35,7 +36,7 @@ _reported: set[str] = set()
 
 
 def report_once(text: str) -> None:
-    """Have the uploader print a notice, which it does once for all processes. Never raises.
+    """Have the uploader print a notice, which it does once for all processes.
 
     If there is no uploader, the notice is printed directly, unless stderr is not that of ``phlare run``: a parent may
     be parsing this process's output.
@@ -47,9 +48,11 @@ def report_once(text: str) -> None:
     try:
         with closing(uploader.connect()) as connection:
             connection.sendall(protocol.encode_message(text, uploader.secret), _socket.MSG_NOSIGNAL)
-    except Exception:
+    except Exception as error:
+        if not is_own_error(error):
+            raise
         if not uploader.is_launched or uploader.address.endswith(protocol.file_id(2)):
-            with suppress(OSError):
+            with suppress_own(OSError):
                 os.write(2, f"phlare: {text}\n".encode(errors="replace"))
 
 
@@ -112,7 +115,7 @@ class Channel:
         run, self._run = self._run if _getpid() == self._origin_pid else None, None
         with closing(self._send(self._message(Request.NOTHING, run=run), descriptors or {})) as connection:
             if not self._config.is_injected and _getpid() == self._origin_pid:
-                with suppress(TimeoutError):  # the uploader is slow, but it runs
+                with suppress_own(TimeoutError):  # the uploader is slow, but it runs
                     if not _is_acknowledged(connection, protocol.EXIT_WAIT_SECONDS):
                         raise OSError("the uploader process has exited")
 
@@ -153,9 +156,11 @@ class Channel:
     def _request(self, message: ProcessMessage, wait_seconds: float) -> bool:
         """Send a message, and return whether the uploader acknowledged it within ``wait_seconds``."""
         try:
-            with closing(self._send(message, {})) as connection, suppress(OSError):
+            with closing(self._send(message, {})) as connection, suppress_own(OSError):
                 return wait_seconds > 0 and _is_acknowledged(connection, wait_seconds)
         except Exception as error:
+            if not is_own_error(error):
+                raise
             if message.request is not Request.EXIT:
                 report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
         return False
@@ -170,7 +175,7 @@ class Channel:
             connection = self._uploader.connect()
         with ExitStack() as on_error, ExitStack() as afterwards:
             on_error.callback(connection.close)
-            with suppress(OSError):
+            with suppress_own(OSError):
                 descriptors = {**descriptors, protocol.ROLLUP: _open("/proc/self/smaps_rollup", os.O_RDONLY)}
                 afterwards.callback(_close, descriptors[protocol.ROLLUP])
             data = protocol.encode_message(message._replace(descriptors=tuple(descriptors)), self._uploader.secret)
@@ -223,7 +228,7 @@ class Channel:
 
 def _read_own_file(name: str) -> bytes:
     """Return a short file of ``/proc/self``, or nothing if it cannot be read."""
-    with suppress(OSError), ExitStack() as stack:
+    with suppress_own(OSError), ExitStack() as stack:
         stack.callback(_close, file := _open(f"/proc/self/{name}", os.O_RDONLY))
         return _read(file, 1 << 16)
     return b""

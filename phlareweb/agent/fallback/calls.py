@@ -7,8 +7,10 @@ from collections import deque
 from collections.abc import Callable
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
+from functools import partial
 from types import CodeType, FrameType
 from typing import Any, NamedTuple
+from weakref import ref
 
 from phlareweb.agent import schemas
 from phlareweb.agent.calls import current_call, failure_stack, now_ns, running_call
@@ -16,11 +18,12 @@ from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
+from phlareweb.agent.errors import is_own_frame
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
 from phlareweb.agent.queries import Operation, awaiting, operation_samples
 from phlareweb.agent.schemas import SamplesBySchema
 from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
-from phlareweb.agent.stacks import cut, stack_of, without_dispatch
+from phlareweb.agent.stacks import cut, stack_of
 from phlareweb.agent.template_frames import node_address, renderers
 
 #: The cache of stacks is emptied when it has more entries.
@@ -75,7 +78,8 @@ class PythonCall:
         self.outer_pairs: LabelPairs = with_defaults(parent.pairs, parent.outer_pairs) if parent else ()
         self.record = CallRecord(pairs, self.outer_pairs, now_ns())
         if counter.is_counting:
-            counter.running.add(self.record)
+            # The reference removes an abandoned call. Unlike `__del__`, it runs no code that could lose an exception.
+            counter.running[self.record] = ref(self, partial(counter.running.pop, self.record))
         self.resume()
 
     @property
@@ -106,9 +110,9 @@ class PythonCall:
 
     def run(self, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
         call = current_call.get()
-        self.record.workers.append(None)
-        self.resume()
         try:
+            self.record.workers.append(None)
+            self.resume()
             return function(*arguments, **keywords)
         finally:
             current_call.set(call)
@@ -118,11 +122,9 @@ class PythonCall:
     def end(self) -> None:
         self.suspend()
         if not self.has_ended:
+            self._counter.running.pop(self.record, None)
             self.record.has_ended = True
             self._counter.add_call(self, now_ns() - self.record.start_ns)
-
-    def __del__(self) -> None:
-        self._counter.running.discard(self.record)  # it was abandoned
 
 
 class CallCounter:
@@ -134,14 +136,13 @@ class CallCounter:
         # `append` and `popleft` are atomic, so threads need no lock.
         self._calls: deque[tuple[LabelPairs, int, Stack]] = deque()
         self._queries: deque[tuple[Operation, Stack, WorkLabels, int]] = deque()
-        self.running: set[CallRecord] = set()
+        self.running: dict[CallRecord, object] = {}
         self._names: set[LabelPairs] = set()
         #: The keys are made of addresses. The references to the code objects keep those from being reused.
         self._stacks: dict[tuple[int, ...], tuple[Stack, list[CodeType]]] = {}
 
     def add_call(self, call: PythonCall, duration_ns: int) -> None:
         """Count a call, unless it has no labels or there are too many different ones."""
-        self.running.discard(call.record)
         if not (self.is_counting and call.pairs):
             return
         if call.pairs in self._names or len(self._names) < MAX_CALL_LABEL_SETS:
@@ -163,7 +164,7 @@ class CallCounter:
         """See :attr:`Recorder.count_query`."""
         if not self.is_counting:
             return
-        duration_ns, stack = now_ns() - start_ns, without_dispatch(self.cached_stack(sys._getframe(1).f_back))
+        duration_ns, stack = now_ns() - start_ns, self.cached_stack(sys._getframe(1).f_back)
         if isinstance(callers := self.cached_stack(suspended) if suspended else awaiting.get(), tuple):
             stack = cut(stack + callers)
         self._queries.append((operation, stack, work_labels(copy_context()), duration_ns))
@@ -191,7 +192,9 @@ class CallCounter:
         return profiles
 
     def cached_stack(self, innermost: FrameType | None) -> Stack:
-        """Return the stack from a frame of the calling thread outwards."""
+        """Return the stack from a frame of the calling thread outwards, without the hook that asks for it."""
+        while innermost is not None and is_own_frame(innermost):
+            innermost = innermost.f_back
         addresses: list[int] = []
         codes, frame = [], innermost
         while frame is not None:

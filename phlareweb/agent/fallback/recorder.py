@@ -8,7 +8,6 @@ from _random import Random
 from _thread import get_native_id
 from collections import deque
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from functools import partial
 from os import getpid
 from types import FrameType
@@ -19,6 +18,7 @@ from phlareweb.agent.calls import Call, now_ns
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
+from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fallback.collector_gate import CollectorGate
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
@@ -90,7 +90,7 @@ class FallbackRecorder(Recorder):
         self._flushed_ns, self._timed_thread = now_ns(), get_native_id()
         _start_hidden_thread(self._run, self._stop_request, self._thread_ended)
         self._pid = getpid()
-        with suppress(ImportError, OSError, ValueError):  # then the main thread is sampled like the others
+        with suppress_own(ImportError, OSError, ValueError):  # then the main thread is sampled like the others
             from phlareweb.agent.fallback import timer as timers  # some builds have no ctypes
 
             self._timer = self._timer or timers.MainThreadTimer(self._period_ns, self._note_labels)

@@ -12,6 +12,7 @@ from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType
 from typing import Any
 
 from phlareweb.agent.delivery.profiles import Samples, Stack
+from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED
 from phlareweb.agent.fallback.links import linked_task_stack
@@ -78,7 +79,7 @@ class TaskSampler:
 
     def _sample_loop(self, elapsed_ns: int) -> None:
         self._requested.discard(get_native_id())
-        with suppress(Exception):  # the loop would log it; other libraries register their own kinds of tasks
+        with suppress_own(Exception):  # the loop would log it; other libraries register their own kinds of tasks
             tasks, step = self._subset(list(self._loops.asyncio.tasks.all_tasks()))
             by_call: defaultdict[object, list[tuple[int, Stack, WorkLabels]]] = defaultdict(list)
             for task in tasks:

@@ -14,9 +14,10 @@ import sys
 import time
 from _thread import get_native_id
 from collections.abc import Callable
-from functools import wraps
 from types import FrameType
 from typing import Any
+
+from phlareweb.agent.wrapping import wrapper
 
 _SIGEV_THREAD_ID = _POLLOUT = 4
 _TOLERANT_PACKAGES = ("asyncio", "gunicorn", "uvicorn", "uvloop")
@@ -85,15 +86,12 @@ class MainThreadTimer:
             pass
 
     def _hook_wakeup_descriptor(self) -> None:
-        original = _signal.set_wakeup_fd
-
-        @wraps(original)
-        def set_wakeup_fd(descriptor: Any, /, **options: Any) -> Any:
-            previous, caller = original(descriptor, **options), sys._getframe().f_back
+        def note_descriptor(_previous: int, descriptor: Any) -> None:
+            caller = sys._getframe(1).f_back
             package = str(caller and caller.f_globals.get("__name__")).partition(".")[0]
             self._wakeup, self._is_tolerated = int(descriptor), package in _TOLERANT_PACKAGES
             self.update()
-            return previous
 
+        set_wakeup_fd = wrapper(_signal.set_wakeup_fd, after=note_descriptor)
         for module in filter(None, (_signal, sys.modules.get("signal"))):
             module.set_wakeup_fd = set_wakeup_fd

@@ -3,49 +3,51 @@
 from __future__ import annotations
 
 import sys
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrap
 
 _SWITCHING_PROTOCOLS = 101
 
 
-def _hook_protocol(profiler: ProcessProfiler, module: Any) -> None:
-    protocol = module.RequestHandler
-    handle, finish = protocol._handle_request, protocol.finish_response
+class _AiohttpRequest(RunningRequest):
+    __slots__ = ("_handler", "_headers")
 
-    @wraps(handle)
-    async def handle_request(handler: Any, request: Any, *arguments: Any, **keywords: Any) -> Any:
-        count_host(profiler, request.headers.get("Host"))
-        running = RunningRequest(profiler, request.method)
-        if header := request.headers.get("X-Request-Start"):
-            count_request_wait(profiler, header)
-        try:
-            return await handle(handler, request, *arguments, **keywords)
-        except GeneratorExit:
-            raise
-        except BaseException as error:
+    def __init__(self, profiler: ProcessProfiler, handler: Any, request: Any) -> None:
+        super().__init__(profiler, request.method)
+        self._handler, self._headers = handler, request.headers
+
+    def enter(self) -> None:
+        count_host(self.profiler, self._headers.get("Host"))
+        super().enter()
+        if header := self._headers.get("X-Request-Start"):
+            count_request_wait(self.profiler, header)
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        if error is not None and not isinstance(error, GeneratorExit):
             # If a handler fails after its first byte, aiohttp raises a ConnectionError while it handles the cause.
             cause = error.__context__ if type(error) is ConnectionError and error.__context__ else error
-            if not _is_caused_by_client(handler, cause):
-                running.fail(cause)
-            raise
-        finally:
-            running.end()
+            if not _is_caused_by_client(self._handler, cause):
+                self.fail(cause)
+        self.end()
 
-    @wraps(finish)
-    def finish_response(handler: Any, request: Any, response: Any, *arguments: Any, **keywords: Any) -> Any:
+
+def _hook_protocol(profiler: ProcessProfiler, module: Any) -> None:
+    def new_request(handler: Any, request: Any) -> Scope:
+        return _AiohttpRequest(profiler, handler, request)
+
+    def note_status(handler: Any, _request: Any, response: Any) -> None:
         status = getattr(response, "status", 500)  # a handler may return something that is not a response
         is_error = isinstance(status, int) and status >= 500 and not _is_caused_by_client(handler, sys.exception())
         if is_error and (running := running_request()):
             running.fail_with_status(status)
-        return finish(handler, request, response, *arguments, **keywords)
 
-    protocol._handle_request, protocol.finish_response = handle_request, finish_response
+    wrap(module.RequestHandler, "_handle_request", around=new_request, is_async=True)
+    wrap(module.RequestHandler, "finish_response", before=note_status)
 
 
 def _is_caused_by_client(handler: Any, error: BaseException | None) -> bool:
@@ -54,29 +56,21 @@ def _is_caused_by_client(handler: Any, error: BaseException | None) -> bool:
 
 
 def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:
-    original = module.StreamResponse._start
-
-    @wraps(original)
-    def start(response: Any, request: Any) -> Any:
+    def note_stream(response: Any) -> None:
         running = None if isinstance(response, module.Response) else running_request()
         if running and (response.status == _SWITCHING_PROTOCOLS or is_event_stream(list(response.headers.items()))):
             running.mark_as_stream()
-        return original(response, request)
 
-    module.StreamResponse._start = start
+    wrap(module.StreamResponse, "_start", before=note_stream)
 
 
 def _hook_router(_profiler: ProcessProfiler, module: Any) -> None:
-    original = module.UrlMappingMatchInfo.freeze
-
-    # The application freezes the match once, between routing and middleware.
-    @wraps(original)
-    def freeze(match: Any) -> None:
-        original(match)
+    def name_request(match: Any) -> None:
         if (running := running_request()) and (resource := match.route.resource) is not None:
             running.set_route(resource.canonical)
 
-    module.UrlMappingMatchInfo.freeze = freeze
+    # The application freezes the match once, between routing and middleware.
+    wrap(module.UrlMappingMatchInfo, "freeze", before=name_request)
 
 
 HOOKS = {

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.integrations.host_names import count_host
@@ -18,6 +17,7 @@ from phlareweb.agent.integrations.requests import (
     sole_error,
 )
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrapper
 
 #: These end a response, unless they have ``more_body``.
 _BODY_MESSAGES = (
@@ -33,56 +33,69 @@ _EVENT_STREAM_TYPES = tuple(name.encode() for name in EVENT_STREAM_TYPES)
 
 
 def asgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap the ``__call__`` method of an ASGI application. Lifespan events are not calls."""
+    """Wrap the ``__call__`` method of an ASGI application."""
+    return wrapper(original, around=asgi_requests(profiler), replaces=(2, 3), is_async=True)
 
-    @wraps(original)
-    async def serve(application: Any, scope: Any, receive: Any, send: Any) -> Any:
+
+def asgi_requests(profiler: ProcessProfiler) -> Callable[[Any, Any, Any, Any], Scope | None]:
+    """Return a hook whose scope replaces ``receive`` and ``send``. Lifespan events are not calls."""
+
+    def new_request(_application: Any, scope: Any, receive: Any, send: Any) -> Scope | None:
         kind = scope.get("type")
         if kind not in ("http", "websocket") or ((outer := running_request()) and outer.continues_in(scope)):
-            return await original(application, scope, receive, send)
-        if not outer:
-            count_host(profiler, scope.get("headers"))
+            return None
         request = _AsgiRequest(profiler, scope.get("method", "GET"), scope)
         request.server_receive, request.server_send, request.has_client_left = receive, send, False
-        if kind == "websocket":
-            request.mark_as_stream()
-        if type(headers := scope.get("headers")) is list and not outer:
-            for header in headers:
-                if header[0] == b"x-request-start":
-                    count_request_wait(profiler, header[1])
-                    break
-        try:
-            result = await original(application, scope, request.receive, request.send)
-        except BaseException as error:
-            if not _is_caused_by_client(sole_error(error), request.has_client_left, send):
-                request.fail(error)
-            request.end()
-            raise
-        if not request.call.has_ended:
-            if not (request.has_client_left or (kind == "websocket" and request.has_status)):
-                request.call.fail(INVALID_RESPONSE)
-            request.end()
-        return result
+        request.is_outermost, request.is_websocket = outer is None, kind == "websocket"
+        return request
 
-    return serve
+    return new_request
 
 
 class _AsgiRequest(RunningRequest):
     """Observes the messages between the server and the application."""
 
-    __slots__ = ("has_client_left", "server_receive", "server_send")
+    __slots__ = ("has_client_left", "is_outermost", "is_websocket", "server_receive", "server_send")
 
     has_client_left: bool
+    is_outermost: bool
+    is_websocket: bool
     server_receive: Any
     server_send: Any
 
+    def enter(self) -> Any:
+        if self.is_outermost:
+            count_host(self.profiler, self.scope.get("headers"))
+        self.call = self.profiler.begin_call(self.labels)
+        self.call.state = self
+        if self.is_websocket:
+            self.mark_as_stream()
+        if type(headers := self.scope.get("headers")) is list and self.is_outermost:
+            for header in headers:
+                if header[0] == b"x-request-start":
+                    count_request_wait(self.profiler, header[1])
+                    break
+        return self.receive, self.send
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        if error is not None:
+            if not _is_caused_by_client(sole_error(error), self.has_client_left, self.server_send):
+                self.fail(error)
+        elif self.call.has_ended:
+            return
+        elif not (self.has_client_left or (self.is_websocket and self.has_status)):
+            self.call.fail(INVALID_RESPONSE)
+        self.end()
+
     async def receive(self) -> Any:
         message = await self.server_receive()
-        if message.get("type") in _DISCONNECT_MESSAGES:
+        if isinstance(message, dict) and message.get("type") in _DISCONNECT_MESSAGES:
             self.has_client_left = True
         return message
 
-    async def send(self, message: Any) -> None:
+    async def send(self, message: Any) -> Any:
+        if not isinstance(message, dict):  # the server reports that itself
+            return await self.server_send(message)
         if not (is_body := message.get("type") in _BODY_MESSAGES):
             self.has_status = True
             if isinstance(status := message.get("status"), int):
@@ -93,12 +106,13 @@ class _AsgiRequest(RunningRequest):
             elif message.get("code") == _INTERNAL_ERROR:
                 self.call.fail(f"WebSocket {_INTERNAL_ERROR}")
         try:
-            await self.server_send(message)
+            result = await self.server_send(message)
         except OSError:  # how a server reports a closed connection
             self.has_client_left = True
             raise
         if is_body and not message.get("more_body"):
             self.end()
+        return result
 
 
 def _is_caused_by_client(error: BaseException, has_client_left: bool, send: Any) -> bool:

@@ -6,126 +6,156 @@ the client's methods, from connecting to reading the body.
 
 from __future__ import annotations
 
-from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from phlareweb.agent.integrations.destinations import Destinations, Outcome, host_name, redis_name
-from phlareweb.agent.integrations.operations import Invocation, OperationTimer
+from phlareweb.agent.integrations.destinations import Destinations, host_name, proxied_name, redis_name
+from phlareweb.agent.integrations.operations import Classifier, Outcome, Timing, current_timing, timed
 from phlareweb.agent.profiler import ProcessProfiler
-
-_in_http: ContextVar[bool] = ContextVar("phlare_in_http", default=False)
-_in_redis: ContextVar[bool] = ContextVar("phlare_in_redis", default=False)
+from phlareweb.agent.weak import WeakIdentityMap
+from phlareweb.agent.wrapping import wrap
 
 _DEFAULT_PORTS = {b"http": 80, b"https": 443, b"ws": 80, b"wss": 443}
+#: The subjects of clients whose methods call each other on different objects.
+_AIOHTTP, _REDIS = "aiohttp", "redis"
 
 
-def _has_failed(invocation: Invocation) -> bool:
-    status = getattr(invocation.result, "status", None)
-    return invocation.error is not None or (isinstance(status, int) and status >= 500)
+def _has_failed(response: Any, error: BaseException | None) -> bool:
+    return error is not None or (isinstance(status := getattr(response, "status", None), int) and status >= 500)
 
 
-def _name_of_connection(invocation: Invocation) -> str:
+def _name_of_connection(connection: Any) -> str:
     """Name a connection of ``http.client`` or a pool of urllib3."""
-    connection = invocation.arguments[0]
     if tunnel_port := getattr(connection, "_tunnel_port", None):
         return host_name(connection._tunnel_host, tunnel_port)
     return host_name(connection.host, connection.port)
 
 
-def _preparation(destinations: Destinations, invocation: Invocation) -> Outcome:
-    return destinations.preparation(_name_of_connection(invocation), invocation)
-
-
-def _exchange(destinations: Destinations, invocation: Invocation) -> Outcome:
-    response = getattr(invocation.result, "_original_response", invocation.result)
-    return destinations.call(_name_of_connection(invocation), _has_failed(invocation), response)
+def _exchange(destinations: Destinations, timing: Timing, response: Any, error: BaseException | None) -> Outcome:
+    body = getattr(response, "_original_response", response)
+    return destinations.call(timing.detail, _has_failed(response, error), body)
 
 
 def _hook_http_client(profiler: ProcessProfiler, destinations: Destinations, module: Any) -> None:
-    def read(invocation: Invocation) -> Outcome:
-        return destinations.read(invocation.arguments[0], invocation, invocation.error is not None)
+    behind_proxy: WeakIdentityMap[str] = WeakIdentityMap()  # by connection
 
-    timer, prepare = OperationTimer(profiler, _in_http), partial(_preparation, destinations)
-    timer.wrap(module.HTTPConnection, "connect", prepare)
+    def note_target(connection: Any, _method: Any, url: Any) -> None:
+        if (name := proxied_name(url)) or behind_proxy.get(connection):
+            behind_proxy.set(connection, name)
+
+    def step(classify: Classifier, connection: Any) -> Timing | None:
+        if timing := timed(profiler, connection, classify):
+            timing.detail = behind_proxy.get(connection) or _name_of_connection(connection)
+        return timing
+
+    def classify_read(timing: Timing, _data: Any, error: BaseException | None) -> Outcome:
+        # A read with a size does not raise if the connection ends before the Content-Length.
+        return destinations.wait(
+            timing, error is not None or (timing.subject.fp is None and bool(timing.subject.length))
+        )
+
+    def read(response: Any) -> Timing | None:
+        is_open = destinations.is_response(response) and response.fp is not None
+        return timed(profiler, response, classify_read) if is_open else None
+
+    prepare = partial(step, destinations.preparation)
+    wrap(module.HTTPConnection, "putrequest", before=note_target)
+    wrap(module.HTTPConnection, "connect", around=prepare)
     if hasattr(module, "HTTPSConnection"):  # Python may lack the module `ssl`
-        timer.wrap(module.HTTPSConnection, "connect", prepare)
-    timer.wrap(module.HTTPConnection, "send", prepare)
-    timer.wrap(module.HTTPConnection, "getresponse", partial(_exchange, destinations))
+        wrap(module.HTTPSConnection, "connect", around=prepare)
+    wrap(module.HTTPConnection, "send", around=prepare)
+    wrap(module.HTTPConnection, "getresponse", around=partial(step, partial(_exchange, destinations)))
     for name in ("read", "read1", "readinto", "readline", "_safe_read"):  # urllib3 calls the last one
-        timer.wrap(module.HTTPResponse, name, read)
+        wrap(module.HTTPResponse, name, around=read)
 
 
 def _hook_urllib3(profiler: ProcessProfiler, destinations: Destinations, urllib3: Any) -> None:
     """Hook the library below requests and botocore. It connects and reads chunks without ``http.client``."""
 
-    def read(invocation: Invocation) -> Outcome:
-        return destinations.read(invocation.arguments[0]._original_response, invocation, invocation.error is not None)
+    def step(classify: Classifier, pool: Any, conn: Any, _method: Any, url: Any) -> Timing | None:
+        connection = getattr(conn, "real_connection", conn)  # VCR.py puts a stub around it
+        return timed(profiler, connection, classify, proxied_name(url) or _name_of_connection(pool))
 
-    timer = OperationTimer(profiler, _in_http)
-    timer.wrap(urllib3.HTTPConnectionPool, "_make_request", partial(_exchange, destinations))
-    timer.wrap(urllib3.HTTPSConnectionPool, "_prepare_proxy", partial(_preparation, destinations))
-    timer.wrap(urllib3.HTTPResponse, "_update_chunk_length", read)
+    def read(response: Any) -> Timing | None:
+        body = response._original_response
+        return timed(profiler, body, destinations.read) if destinations.is_response(body) else None
+
+    wrap(urllib3.HTTPConnectionPool, "_make_request", around=partial(step, partial(_exchange, destinations)))
+    wrap(urllib3.HTTPSConnectionPool, "_prepare_proxy", around=partial(step, destinations.preparation))
+    wrap(urllib3.HTTPResponse, "_update_chunk_length", around=read)
 
 
 def _hook_httpcore(profiler: ProcessProfiler, destinations: Destinations, httpcore: Any) -> None:
-    """Hook the library below httpx. Transports that stay in the process do not use it."""
+    """Hook the library below httpx. Transports that stay in the process do not use it.
 
-    def exchange(invocation: Invocation) -> Outcome:
-        url = (*invocation.arguments, *invocation.keywords.values())[1].url
-        return destinations.call(
-            host_name(url.host, url.port or _DEFAULT_PORTS.get(url.scheme)), _has_failed(invocation)
-        )
+    The subject of a call is its connection in HTTP/1.1, and its request in HTTP/2, where calls share a connection.
+    """
 
-    def read(invocation: Invocation) -> Outcome:
-        origin = invocation.arguments[0]._origin
-        return destinations.wait(host_name(origin.host, origin.port), invocation, invocation.error is not None)
+    def classify(timing: Timing, response: Any, error: BaseException | None) -> Outcome:
+        return destinations.call(timing.detail, _has_failed(response, error), timing.subject)
 
-    timer = OperationTimer(profiler, _in_http)
-    timer.wrap(httpcore.ConnectionPool, "handle_request", exchange)
-    timer.wrap_async(httpcore.AsyncConnectionPool, "handle_async_request", exchange)
-    for prefix, wrap in (("", timer.wrap), ("Async", timer.wrap_async)):
-        wrap(getattr(httpcore, f"{prefix}HTTP11Connection"), "_receive_event", read)
-        # Without the package h2, this class is a placeholder.
-        if hasattr(http2 := getattr(httpcore, f"{prefix}HTTP2Connection"), "_receive_stream_event"):
-            wrap(http2, "_receive_stream_event", read)
+    def exchange(_pool: Any, request: Any) -> Timing | None:
+        url = request.url
+        return timed(profiler, request, classify, host_name(url.host, url.port or _DEFAULT_PORTS.get(url.scheme)))
+
+    def set_subject(subject: Any) -> None:
+        if (timing := current_timing.get()) and timing.classify is classify and timing.subject is not None:
+            timing.subject = subject
+
+    def read(subject: Any) -> Timing | None:
+        return timed(profiler, subject, destinations.read)
+
+    for prefix, handle, is_async in (("", "handle_request", False), ("Async", "handle_async_request", True)):
+        wrap(getattr(httpcore, f"{prefix}ConnectionPool"), handle, around=exchange, is_async=is_async)
+        http1, http2 = (getattr(httpcore, f"{prefix}HTTP{version}Connection") for version in (11, 2))
+        wrap(http1, "_send_request_headers", before=set_subject)
+        wrap(http1, "_receive_event", around=read)
+        if hasattr(http2, "_receive_stream_event"):  # without the package h2, this class is a placeholder
+            wrap(http2, "_send_request_headers", before=lambda _connection, request: set_subject(request))
+            wrap(http2, "_receive_stream_event", around=lambda _connection, request: read(request))
 
 
 def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp: Any) -> None:
-    def connect(invocation: Invocation) -> Outcome:
-        url = (*invocation.arguments, *invocation.keywords.values())[1].url
-        return destinations.preparation(host_name(url.raw_host, url.port), invocation)
+    def connect(_connector: Any, req: Any) -> Timing | None:
+        return timed(profiler, _AIOHTTP, destinations.preparation, host_name(req.url.raw_host, req.url.port))
 
-    def exchange(invocation: Invocation) -> Outcome:
-        response = invocation.arguments[0]
+    def classify(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
+        response = timing.detail
         name = host_name(response.url.raw_host, response.url.port)
-        return destinations.call(name, _has_failed(invocation), response._protocol)
+        return destinations.call(name, _has_failed(response, error), response._protocol)
 
-    def read(invocation: Invocation) -> Outcome:
-        return destinations.read(invocation.arguments[0]._protocol, invocation, invocation.error is not None)
+    def read(body: Any) -> Timing | None:
+        return timed(profiler, body._protocol, destinations.read) if destinations.is_response(body._protocol) else None
 
-    timer = OperationTimer(profiler, _in_http)
-    timer.wrap_async(aiohttp.BaseConnector, "connect", connect)
-    timer.wrap_async(aiohttp.ClientResponse, "start", exchange)
-    timer.wrap_async(aiohttp.StreamReader, "_wait", read)
+    def close(response: Any) -> Timing | None:
+        """No read has waited if the connection ended before the program began to read."""
+        if not isinstance(getattr(response.content, "_exception", None), aiohttp.ClientPayloadError):
+            return None
+        return timed(profiler, response.content._protocol, lambda timing, *_: destinations.wait(timing, True))
+
+    wrap(aiohttp.BaseConnector, "connect", around=connect, is_async=True)
+    wrap(aiohttp.ClientResponse, "start", around=lambda self: timed(profiler, _AIOHTTP, classify, self), is_async=True)
+    wrap(aiohttp.ClientResponse, "_notify_content", around=close)
+    wrap(aiohttp.StreamReader, "_wait", around=read)
 
 
 def _hook_redis(
     is_async: bool, is_cluster: bool, profiler: ProcessProfiler, destinations: Destinations, module: Any
 ) -> None:
-    def command(invocation: Invocation) -> Outcome:
-        has_failed = invocation.error is not None
-        return destinations.call(redis_name(invocation.arguments[1], has_failed), has_failed)
+    def classify_command(timing: Timing, _reply: Any, error: BaseException | None) -> Outcome:
+        return destinations.call(redis_name(timing.detail, error is not None), error is not None)
 
-    def pipeline(invocation: Invocation) -> Outcome:
-        return invocation.result != [] and destinations.call("redis PIPELINE", invocation.error is not None)
+    def classify_pipeline(_timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
+        return replies != [] and destinations.call("redis PIPELINE", error is not None)
 
-    timer = OperationTimer(profiler, _in_redis)
-    wrap = timer.wrap_async if is_async else timer.wrap
-    wrap(module.RedisCluster if is_cluster else module.Redis, "execute_command", command)
-    wrap(module.ClusterPipeline if is_cluster else module.Pipeline, "execute", pipeline)
+    def command(_client: Any, name: Any) -> Timing | None:
+        return timed(profiler, _REDIS, classify_command, name)
+
+    client, pipeline = (module.RedisCluster, module.ClusterPipeline) if is_cluster else (module.Redis, module.Pipeline)
+    wrap(client, "execute_command", around=command, is_async=is_async)
+    wrap(pipeline, "execute", around=lambda: timed(profiler, _REDIS, classify_pipeline), is_async=is_async)
     if not is_cluster:
-        wrap(module.Pipeline, "immediate_execute_command", command)  # between WATCH and MULTI
+        wrap(pipeline, "immediate_execute_command", around=command, is_async=is_async)  # between WATCH and MULTI
 
 
 HOOKS = {

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Literal
-from weakref import WeakKeyDictionary
+from functools import lru_cache
 
-from phlareweb.agent.integrations.operations import Invocation
+from phlareweb.agent.integrations.operations import Outcome, Timing
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.queries import OUTGOING, Operation
+from phlareweb.agent.weak import WeakIdentityMap
 
 #: Per process.
 MAX_DESTINATIONS = 200
@@ -20,9 +20,10 @@ _MIN_READ_NS = 50_000
 
 _HOST = r"(?a)[\w.-]{1,253}|\[?(?P<ipv6>[0-9a-f]{0,4}(?::[0-9a-f]{0,4}){2,7}(?:(?:\.\d{1,3}){3})?)\]?"
 _GRPC_TARGET = r"(?!unix|vsock)(?:dns:(?://[^/]*/)?|xds:///|ipv[46]:)?(?P<host>\[.*\]|[^:]*)(?::(?P<port>[0-9]{1,5}))?"
+_ABSOLUTE_URL = (
+    r"(?i)(?P<scheme>https?)://(?:[^/?#]*@)?(?P<host>\[[^]]*\]|[^:/?#]*)(?::(?P<port>[0-9]{1,5}))?(?:[/?#]|\Z)"
+)
 _COMMAND = r"[A-Za-z][A-Za-z._]{0,31}"
-
-Outcome = Operation | Literal[False]
 
 
 def _text(value: object) -> str:
@@ -31,10 +32,24 @@ def _text(value: object) -> str:
 
 def host_name(host: object, port: object) -> str:
     """Return ``host:port``."""
-    if (match := re.fullmatch(_HOST, _text(host).lower())) is None:
+    return _host_name(_text(host), port if type(port) is int else None)
+
+
+@lru_cache(maxsize=MAX_DESTINATIONS)
+def _host_name(host: str, port: int | None) -> str:
+    if (match := re.fullmatch(_HOST, host.lower())) is None:
         return UNNAMED_HOST
     name = f"[{match['ipv6']}]" if match["ipv6"] else match[0]
-    return f"{name}:{port}" if type(port) is int else name
+    return name if port is None else f"{name}:{port}"
+
+
+def proxied_name(target: object) -> str:
+    """Return ``host:port`` if the target of a request is a whole URL, as it is for a proxy. Otherwise return ""."""
+    if not (url := _text(target))[:8].lower().startswith(("http://", "https://")):
+        return ""
+    if (match := re.match(_ABSOLUTE_URL, url)) is None:
+        return UNNAMED_HOST
+    return host_name(match["host"], int(match["port"] or (80 if match["scheme"].lower() == "http" else 443)))
 
 
 def grpc_name(target: object) -> str:
@@ -57,28 +72,34 @@ class Destinations:
     def __init__(self) -> None:
         self._names = BoundedNames(MAX_DESTINATIONS, "destinations of outgoing calls", OTHER_DESTINATIONS)
         #: The destination of each response that may still be read, and whether its call has failed.
-        self._responses: WeakKeyDictionary[Any, tuple[str, bool]] = WeakKeyDictionary()
+        self._responses: WeakIdentityMap[tuple[str, bool]] = WeakIdentityMap()
 
     def call(self, name: str, has_failed: bool, response: object = None) -> Operation:
         """Count a call. ``response`` is the object that later steps belong to."""
         name = self._names[name]
-        if type(response).__weakrefoffset__:
-            self._responses[response] = name, has_failed
+        if response is not None:
+            self._responses.set(response, (name, has_failed))
         return OUTGOING, name, 1, int(has_failed)
 
-    def preparation(self, name: str, invocation: Invocation) -> Outcome:
-        """Time a step before :meth:`call`, such as connecting. If it fails, the call ends there."""
-        return self.wait(name, invocation) if invocation.error is None else self.call(name, True)
+    def preparation(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
+        """Classify a step before :meth:`call`, whose detail is the name. If it fails, the call ends there."""
+        if error is not None:
+            return self.call(timing.detail, True)
+        return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[timing.detail], 0, 0)
 
-    def wait(self, name: str, invocation: Invocation, has_failed: bool = False) -> Outcome:
-        """Time a step of a call that is counted elsewhere."""
-        is_recorded = has_failed or invocation.duration_ns >= _MIN_READ_NS
-        return is_recorded and (OUTGOING, self._names[name], 0, int(has_failed))
+    def is_response(self, response: object) -> bool:
+        """Return whether an object was passed to :meth:`call`."""
+        return self._responses.get(response) is not None
 
-    def read(self, response: object, invocation: Invocation, has_failed: bool) -> Outcome:
-        """Time a step after :meth:`call`."""
-        if not type(response).__weakrefoffset__ or (known := self._responses.get(response)) is None:
+    def read(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
+        """Classify a step after :meth:`call`, whose subject is the response."""
+        return self.wait(timing, error is not None)
+
+    def wait(self, timing: Timing, has_failed: bool) -> Outcome:
+        """Like :meth:`read`, for a step that can fail without an exception."""
+        if not (has_failed or timing.duration_ns >= _MIN_READ_NS) or not (known := self._responses.get(timing.subject)):
             return False
+        name, had_failed = known
         if has_failed:
-            self._responses[response] = known[0], True
-        return self.wait(known[0], invocation, has_failed and not known[1])
+            self._responses.set(timing.subject, (name, True))
+        return OUTGOING, name, 0, int(has_failed and not had_failed)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.integrations.asgi import asgi_boundary
@@ -16,6 +15,7 @@ from phlareweb.agent.integrations.requests import (
 )
 from phlareweb.agent.integrations.wsgi import StreamedBody, wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrap
 
 
 def _hook_wsgi(profiler: ProcessProfiler, module: Any) -> None:
@@ -28,55 +28,42 @@ def _hook_asgi(profiler: ProcessProfiler, module: Any) -> None:
 
 def _hook_base_handler(profiler: ProcessProfiler, module: Any) -> None:
     """Name requests, and measure those that pass neither WSGI nor ASGI, such as the test client's."""
-    base = module.BaseHandler
-    resolve, respond, respond_async = base.resolve_request, base.get_response, base.get_response_async
 
-    @wraps(resolve)
-    def resolve_request(handler: Any, request: Any) -> Any:
-        match = resolve(handler, request)
+    def name_request(match: Any) -> None:
         if running := running_request():
             running.set_route(f"/{getattr(match, 'route', '')}", (("view", str(getattr(match, "view_name", ""))),))
-        return match
 
-    @wraps(respond)
-    def get_response(handler: Any, request: Any) -> Any:
+    def new_request(_handler: Any, request: Any) -> Scope | None:
         if (running := running_request()) and not running.is_routed:
-            response = respond(handler, request)
+            return None
+        return _DirectRequest(profiler, request.method)
+
+    def note_body(response: Any) -> None:
+        if running := running_request():  # after a sub-request, the outer response comes last
             running.is_buffered = not getattr(response, "streaming", True)
-            return response
-        running, response = RunningRequest(profiler, request.method), None
-        try:
-            response = respond(handler, request)
-            return response
-        finally:
-            _finish(running, response)
 
-    @wraps(respond_async)
-    async def get_response_async(handler: Any, request: Any) -> Any:
-        if (running := running_request()) and not running.is_routed:
-            return await respond_async(handler, request)
-        running, response = RunningRequest(profiler, request.method), None
-        try:
-            response = await respond_async(handler, request)
-            return response
-        finally:
-            _finish(running, response)
-
-    base.resolve_request, base.get_response, base.get_response_async = resolve_request, get_response, get_response_async
+    wrap(module.BaseHandler, "resolve_request", after=name_request)
+    wrap(module.BaseHandler, "get_response", around=new_request, after=note_body)
+    wrap(module.BaseHandler, "get_response_async", around=new_request, is_async=True)
 
 
-def _finish(running: RunningRequest, response: Any) -> None:
-    """End a request, or leave that to its stream. ``response`` is None if the handler raised."""
-    if (status := getattr(response, "status_code", 500)) >= 500:
-        running.fail_with_status(status)
-    is_stream = getattr(response, "streaming", False) and getattr(response, "file_to_stream", None) is None
-    running.has_status = True
-    if is_stream and is_event_stream(list(response.items())):
-        running.mark_as_stream()
-    if is_stream and not getattr(response, "is_async", False):
-        response.streaming_content = StreamedBody(running, response.streaming_content)
-    else:
-        running.end()
+class _DirectRequest(RunningRequest):
+    """A request that is passed to Django's handler as an object."""
+
+    __slots__ = ()
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        """End the request, or leave that to its stream."""
+        if (status := getattr(result, "status_code", 500)) >= 500:
+            self.fail_with_status(status)
+        is_stream = getattr(result, "streaming", False) and getattr(result, "file_to_stream", None) is None
+        self.has_status = True
+        if is_stream and is_event_stream(list(result.items())):
+            self.mark_as_stream()
+        if is_stream and not getattr(result, "is_async", False):
+            result.streaming_content = StreamedBody(self, result.streaming_content)
+        else:
+            self.end()
 
 
 def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:

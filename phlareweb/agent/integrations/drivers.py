@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import sys
-from contextvars import ContextVar
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.import_hooks import report_unsupported
-from phlareweb.agent.integrations.operations import Invocation, OperationTimer
+from phlareweb.agent.integrations.operations import Classifier, Outcome, Timing, current_timing, timed
 from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import SQL
+from phlareweb.agent.wrapping import wrap
 
-#: Whether an ORM's hook or a driver's outer method is counting the current query.
-in_query: ContextVar[bool] = ContextVar("phlare_in_query", default=False)
+#: The subject of every query, so that only the outermost hook counts it. ``native/drivers.c`` has the same value.
+QUERY = "query"
 
 #: What else these modules send is housekeeping: setting up, testing and resetting connections, BEGIN and COMMIT.
 #: aiosqlite's thread knows neither the call nor whether an ORM is counting.
@@ -23,61 +24,78 @@ _INTERNAL_CALLERS = (
     *("django.db.", "sqlalchemy.", "psycopg._typeinfo", "asyncpg.connection", "asyncpg.transaction"),
     *("MySQLdb.connections", "aiomysql.connection", "mysql.connector.", "pymysql.connections", "aiosqlite."),
 )
-_QUERY_KEYWORDS = ("query", "command", "operation")
+#: These modules call a driver on behalf of their own caller.
+_WRAPPERS = ("phlareweb.agent.", "ddtrace.", "newrelic.", "opentelemetry.", "sentry_sdk.", "wrapt.", "psycopg2.extras")
 _ASYNCPG_METHODS = ("execute", "executemany", "fetch", "fetchmany", "fetchrow", "fetchval")
 
 
-def _statement(statements: StatementCache | None, dialect: str, invocation: Invocation) -> str | None:
-    if statements is None:
-        return None
-    arguments, keywords = invocation.arguments, invocation.keywords
-    query = arguments[1] if len(arguments) > 1 else next(filter(None, map(keywords.get, _QUERY_KEYWORDS)), None)
-    return statements.get(query, dialect, invocation.error is not None)
+def query_classifier(statements: StatementCache | None) -> Classifier:
+    """Return the classifier of timings whose detail is a query and its dialect."""
+
+    def classify(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
+        return None if statements is None else statements.get(timing.detail[0], timing.detail[1], error is not None)
+
+    return classify
 
 
-def _prepared_statement(statements: StatementCache | None, invocation: Invocation) -> str | None:
-    query = getattr(invocation.arguments[0], "_query", None)
-    return None if statements is None else statements.get(query, "postgresql", invocation.error is not None)
+def _is_housekeeping() -> bool:
+    """Return whether the code that has called the driver is one of ``_INTERNAL_CALLERS``."""
+    caller = sys._getframe(1).f_back
+    while caller is not None:
+        if not (module := str(caller.f_globals.get("__name__"))).startswith(_WRAPPERS):
+            return module.startswith(_INTERNAL_CALLERS)
+        caller = caller.f_back
+    return False
+
+
+def _query_hook(
+    profiler: ProcessProfiler, statements: StatementCache | None, dialect: str
+) -> Callable[[Any, Any], Timing | None]:
+    classify = query_classifier(statements)
+
+    def execute(_cursor: Any, query: Any) -> Timing | None:
+        timing = timed(profiler, QUERY, classify, (query, dialect))
+        return None if timing is None or _is_housekeeping() else timing
+
+    return execute
 
 
 def _hook_psycopg(profiler: ProcessProfiler, statements: StatementCache | None, psycopg: Any) -> None:
-    timer, classify = (
-        OperationTimer(profiler, in_query, _INTERNAL_CALLERS),
-        partial(_statement, statements, "postgresql"),
-    )
-    for class_name, name in (("Cursor", "execute"), ("Cursor", "executemany"), ("ServerCursor", "execute")):
-        timer.wrap(getattr(psycopg, class_name), name, classify)
-        timer.wrap_async(getattr(psycopg, f"Async{class_name}"), name, classify)
+    def wait_for_pipeline(connection: Any) -> Timing | None:
+        """In pipeline mode, ``execute`` only sends. A later fetch, commit or sync waits for all queries so far."""
+        return timed(profiler, QUERY, lambda *_: (SQL, None, 0, 0)) if getattr(connection, "_pipeline", None) else None
+
+    execute = _query_hook(profiler, statements, "postgresql")
+    for prefix, is_async in (("", False), ("Async", True)):
+        for class_name, name in (("Cursor", "execute"), ("Cursor", "executemany"), ("ServerCursor", "execute")):
+            wrap(getattr(psycopg, prefix + class_name), name, around=execute, is_async=is_async)
+        wrap(getattr(psycopg, f"{prefix}Connection"), "wait", around=wait_for_pipeline)
 
 
 def _hook_asyncpg(profiler: ProcessProfiler, statements: StatementCache | None, asyncpg: Any) -> None:
-    timer = OperationTimer(profiler, in_query, _INTERNAL_CALLERS)
-    for owner, classify in (
-        (asyncpg.Connection, partial(_statement, statements, "postgresql")),
-        (asyncpg.prepared_stmt.PreparedStatement, partial(_prepared_statement, statements)),
-    ):
-        for name in vars(owner).keys() & _ASYNCPG_METHODS:
-            timer.wrap_async(owner, name, classify)
+    execute, prepared = _query_hook(profiler, statements, "postgresql"), asyncpg.prepared_stmt.PreparedStatement
+    for name in vars(asyncpg.Connection).keys() & _ASYNCPG_METHODS:
+        wrap(asyncpg.Connection, name, around=execute, is_async=True)
+    for name in vars(prepared).keys() & _ASYNCPG_METHODS:
+        wrap(prepared, name, around=lambda statement: execute(statement, statement._query), is_async=True)
 
 
 def _hook_mysql(
     class_name: str, is_async: bool, profiler: ProcessProfiler, statements: StatementCache | None, module: Any
 ) -> None:
-    timer = OperationTimer(profiler, in_query, _INTERNAL_CALLERS)
-    wrap, base = timer.wrap_async if is_async else timer.wrap, getattr(module, class_name)
+    execute, base = _query_hook(profiler, statements, "mysql"), getattr(module, class_name)
     for cursor in {kind for kind in vars(module).values() if isinstance(kind, type) and issubclass(kind, base)}:
         for name in vars(cursor).keys() & {"execute", "executemany"}:
-            wrap(cursor, name, partial(_statement, statements, "mysql"))
+            wrap(cursor, name, around=execute, is_async=is_async)
 
 
 def _hook_compiled_type(
     profiler: ProcessProfiler, statements: StatementCache | None, dialect: str, owner: type, names: tuple[str, ...]
 ) -> None:
     """Let the C extension time the methods of an immutable type, if the profiler uses that extension."""
-    timer = OperationTimer(profiler, in_query, _INTERNAL_CALLERS)
 
     def observe(query: object, duration_ns: int, weight: int, has_failed: bool) -> None:
-        if not timer.is_ignored():
+        if not _is_housekeeping():
             statement = None if statements is None else statements.get(query, dialect, has_failed)
             profiler.count_query(
                 now_ns() - weight * duration_ns, (SQL, statement, weight, 0) if weight > 1 else statement
@@ -85,7 +103,7 @@ def _hook_compiled_type(
 
     def hook() -> None:
         native = sys.modules.get("phlareweb.agent._native")
-        if native and not all(native.observe_queries(owner, name, observe, in_query) for name in names):
+        if native and not all(native.observe_queries(owner, name, observe, current_timing) for name in names):
             report_unsupported(owner.__module__, "its queries are counted only through an ORM")
 
     profiler.when_running(hook)

@@ -2,47 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial, wraps
+import operator
+from functools import partial
 from typing import Any
 
-from phlareweb.agent.integrations.jobs import job_labels, run_job
+from phlareweb.agent.integrations.jobs import Job, job_labels
 from phlareweb.agent.integrations.requests import note_errors_of_responses, note_handled_error, running_request
 from phlareweb.agent.integrations.wsgi import wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import wrap, wrapper
 
 
 def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
     flask, current_request = module.Flask, module.request._get_current_object
-    original = flask.full_dispatch_request
 
-    @wraps(original)
-    def full_dispatch_request(*arguments: Any, **keywords: Any) -> Any:
-        if not (running := running_request()) or running.is_routed:
-            return original(*arguments, **keywords)
-        if (rule := current_request().url_rule) is not None:
+    def name_request() -> None:
+        if (running := running_request()) and not running.is_routed and (rule := current_request().url_rule):
             running.set_route(rule.rule)
-        response = original(*arguments, **keywords)
-        if getattr(response, "is_sequence", False):
-            running.is_buffered = True
-        return response
 
-    flask.full_dispatch_request = full_dispatch_request
-    flask.handle_user_exception = _noting_error(flask.handle_user_exception)
-    flask.handle_exception = _noting_error(flask.handle_exception)
+    def note_body(response: Any) -> None:
+        # A view may dispatch further requests itself. Its own response comes last.
+        if running := running_request():
+            is_error_page = running.is_buffered and running.handled_error is not None
+            running.is_buffered = is_error_page or getattr(response, "is_sequence", False)
+
+    wrap(flask, "full_dispatch_request", before=name_request, after=note_body)
+    wrap(flask, "handle_user_exception", before=_note_error)
+    wrap(flask, "handle_exception", before=_note_error)
     flask.__call__ = wsgi_boundary(profiler, flask.__call__)
     flask.wsgi_app = wsgi_boundary(profiler, flask.wsgi_app)  # middleware may call it directly
 
 
-def _noting_error(original: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(original)
-    def handle_exception(*arguments: Any, **keywords: Any) -> Any:
-        note_handled_error()
-        if running := running_request():
-            running.is_buffered = True  # Werkzeug's error pages are complete, but look like streams
-        return original(*arguments, **keywords)
-
-    return handle_exception
+def _note_error() -> None:
+    note_handled_error()
+    if running := running_request():
+        running.is_buffered = True  # Werkzeug's error pages are complete, but look like streams
 
 
 def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
@@ -52,29 +46,24 @@ def _hook_signals(_profiler: ProcessProfiler, signals: Any) -> None:
 
 
 def _hook_dispatcher(profiler: ProcessProfiler, module: Any) -> None:
-    original = module.DispatcherMiddleware.__call__
-
     # SCRIPT_NAME is no substitute: it can come from a header, or contain a customer's name.
-    @wraps(original)
-    def dispatch(dispatcher: Any, environ: Any, start_response: Any) -> Any:
+    def enter_mount(dispatcher: Any, environ: Any) -> None:
         if running := running_request():
             path = environ.get("PATH_INFO", "") + "/"
             running.enter_mount(max((one for one in dispatcher.mounts if path.startswith(f"{one}/")), default=""))
-        return original(dispatcher, environ, start_response)
 
+    dispatch = wrapper(module.DispatcherMiddleware.__call__, before=enter_mount)
     module.DispatcherMiddleware.__call__ = wsgi_boundary(profiler, dispatch)
 
 
 def _hook_response(profiler: ProcessProfiler, module: Any) -> None:
-    original = module.Response.call_on_close
+    run_job = wrapper(operator.call, around=lambda function: Job(profiler, job_labels(function)))
 
-    @wraps(original)
-    def call_on_close(response: Any, func: Any) -> Any:
-        is_after_response = running_request() and getattr(func, "__name__", "") != "close"
-        original(response, partial(run_job, profiler, job_labels(func), func) if is_after_response else func)
-        return func
+    def count_as_task(function: Any, response: Any) -> None:
+        if running_request() and getattr(function, "__name__", "") != "close" and response._on_close[-1] is function:
+            response._on_close[-1] = partial(run_job, function)
 
-    module.Response.call_on_close = call_on_close
+    wrap(module.Response, "call_on_close", after=count_as_task)
     note_errors_of_responses(module.Response)
 
 

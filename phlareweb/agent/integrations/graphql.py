@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.integrations.requests import running_request
 from phlareweb.agent.labels import OTHER_NAME, BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import wrap
 
 #: Clients choose the names, which must not use up the label sets of other routes.
 MAX_OPERATIONS = 500
@@ -23,16 +23,14 @@ def _name_of(operation: Any) -> str:
 
 def _hook_execution(_profiler: ProcessProfiler, module: Any) -> None:
     executor = vars(module).get("Executor") or module.ExecutionContext  # version 3.3 renamed the class
-    original, names = executor.execute_operation, BoundedNames(MAX_OPERATIONS, "GraphQL operations")
+    names = BoundedNames(MAX_OPERATIONS, "GraphQL operations")
 
-    @wraps(original)
-    def execute_operation(context: Any, *arguments: Any, **keywords: Any) -> Any:
+    def name_request(context: Any) -> None:
         if (running := running_request()) and (operation := getattr(context, "operation", None)):
             name = names[_name_of(operation)]
             running.set_variant(name if running.variant in ("", name) else _BATCH)
-        return original(context, *arguments, **keywords)
 
-    executor.execute_operation = execute_operation
+    wrap(executor, "execute_operation", before=name_request)
 
 
 HOOKS = {"graphql.execution": _hook_execution}

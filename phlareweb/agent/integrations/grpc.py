@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
-from functools import partial, wraps
+from functools import partial
 from typing import Any
 
 from phlareweb.agent.calls import Call, running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.scopes import scoped
+from phlareweb.agent.wrapping import Scope, wrap
 
 #: The status codes that correspond to HTTP's 5xx.
 _SERVER_ERRORS = {
@@ -54,46 +55,43 @@ def _labels(method: str, handler: Any) -> LabelPairs:
     return (("route", method), STREAM) if is_stream else (("route", method),)
 
 
+class _ThreadedCall(CallScope):
+    """One run of a handler in the threaded server."""
+
+    def __init__(self, profiler: ProcessProfiler, details: Any, state: Any, cancelled: object) -> None:
+        labels = getattr(state, "phlare_labels", None) or (("route", details.method.decode(errors="replace")),)
+        super().__init__(profiler, labels)
+        self._deadline, self._state, self._cancelled, self._start = details.deadline, state, cancelled, unix_seconds()
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        state, end = self._state, unix_seconds()
+        _record_outcome(self.call, state.code or getattr(state, "phlare_abort_code", None), None)
+        if has_missed_deadline(self._deadline - end, end - self._start, state.client is self._cancelled):
+            self.call.fail(_MISSED_DEADLINE)
+        self.end()
+
+
 def _hook_threaded_server(profiler: ProcessProfiler, module: Any) -> None:
-    find, original_abort, cancelled = module._find_method_handler, module._abort, module._CANCELLED
+    cancelled = module._CANCELLED
 
     # Generated code registers its methods. Their events have no name.
-    @wraps(find)
-    def find_method_handler(event: Any, state: Any, method: Any, *arguments: Any) -> Any:
-        handler = find(event, state, method, *arguments)
+    def note_labels(handler: Any, event: Any, state: Any, method: Any) -> None:
         state.phlare_labels = _labels(method.name() or event.call_details.method.decode(errors="replace"), handler)
-        return handler
 
-    # The server calls this while it handles a handler's exception, and for a message that it cannot convert.
-    @wraps(original_abort)
-    def abort(state: Any, core_call: Any, code: Any, *arguments: Any) -> Any:
+    # The server aborts while it handles a handler's exception, and for a message that it cannot convert.
+    def note_abort(state: Any, _core_call: Any, code: Any) -> None:
         state.phlare_abort_code = code
         if call := running_call():
             _record_outcome(call, state.code, sys.exception())
-        return original_abort(state, core_call, code, *arguments)
 
-    def measuring(original: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(original)
-        def respond(event: Any, state: Any, *arguments: Any) -> Any:
-            details, start = event.call_details, unix_seconds()
-            labels = getattr(state, "phlare_labels", None) or (("route", details.method.decode(errors="replace")),)
-            call = profiler.begin_call(labels)
-            try:
-                return original(event, state, *arguments)
-            finally:
-                _record_outcome(call, state.code or getattr(state, "phlare_abort_code", None), None)
-                end = unix_seconds()
-                if has_missed_deadline(details.deadline - end, end - start, state.client is cancelled):
-                    call.fail(_MISSED_DEADLINE)
-                call.end()
+    def new_call(event: Any, state: Any) -> Scope:
+        return _ThreadedCall(profiler, event.call_details, state, cancelled)
 
-        return respond
-
-    module._unary_response_in_pool = measuring(module._unary_response_in_pool)
-    module._stream_response_in_pool = measuring(module._stream_response_in_pool)
-    module._abort = abort
+    wrap(module, "_unary_response_in_pool", around=new_call)
+    wrap(module, "_stream_response_in_pool", around=new_call)
+    wrap(module, "_abort", before=note_abort)
     if hasattr(module, "_RegisteredMethod"):  # earlier versions have other parameters, and name every event
-        module._find_method_handler = find_method_handler
+        wrap(module, "_find_method_handler", after=note_labels)
 
 
 class _HandlerScope:
@@ -135,13 +133,10 @@ def _hook_asyncio_server(profiler: ProcessProfiler, module: Any) -> None:
                 **{kind: scoped(function, new_scope) for kind, function in functions.items() if function}
             )
 
-    @wraps(original := module.server)
-    def server(
-        migration_thread_pool: Any = None, handlers: Any = None, interceptors: Any = None, *more: Any, **keywords: Any
-    ) -> Any:
-        return original(migration_thread_pool, handlers, (CallInterceptor(), *(interceptors or ())), *more, **keywords)
+    def with_interceptor(_server: Any, _pool: Any, _handlers: Any, interceptors: Any) -> Any:
+        return (CallInterceptor(), *(interceptors or ()))
 
-    module.server = server
+    wrap(module._server.Server, "__init__", before=with_interceptor, replaces=(3,))
 
 
 HOOKS = {"grpc._server": _hook_threaded_server, "grpc.aio": _hook_asyncio_server}

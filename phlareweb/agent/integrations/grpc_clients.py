@@ -1,76 +1,84 @@
 """Counts and times the outgoing calls of gRPC channels.
 
-A future or a stream counts when it starts. Its time is the program's wait for its responses.
+A future or a stream counts when it starts. Its time is the program's wait for its responses or its status.
 """
 
 from __future__ import annotations
 
-import types
-import weakref
-from functools import partial, wraps
 from typing import Any
 
-from phlareweb.agent.integrations.destinations import UNNAMED_HOST, Destinations, Outcome, grpc_name
+from phlareweb.agent.integrations.destinations import UNNAMED_HOST, Destinations, grpc_name
 from phlareweb.agent.integrations.grpc import is_server_error
-from phlareweb.agent.integrations.operations import Invocation, OperationTimer
+from phlareweb.agent.integrations.operations import Outcome, Timing, timed
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.weak import WeakIdentityMap
+from phlareweb.agent.wrapping import wrap
 
 _SINGLE_RESPONSE = ("_UnaryUnaryMultiCallable", "_StreamUnaryMultiCallable")
 _MANY_RESPONSES = ("_UnaryStreamMultiCallable", "_SingleThreadedUnaryStreamMultiCallable", "_StreamStreamMultiCallable")
+#: The methods of a call that wait for the server, apart from those that return a response.
+_STATUS_METHODS = ("code", "details", "initial_metadata", "trailing_metadata")
 
 
-def _has_failed(invocation: Invocation) -> bool:
-    if callable(code := getattr(invocation.error, "code", None)):
+def _has_failed(error: BaseException | None) -> bool:
+    if callable(code := getattr(error, "code", None)):
         return is_server_error(code())
-    return type(invocation.error).__name__ in ("CancelledError", "FutureCancelledError")
-
-
-def _read(destinations: Destinations, invocation: Invocation) -> Outcome:
-    return destinations.read(invocation.arguments[0], invocation, _has_failed(invocation))
+    return type(error).__name__ in ("CancelledError", "FutureCancelledError")
 
 
 def _hook_channel(profiler: ProcessProfiler, destinations: Destinations, module: Any) -> None:
-    def call(has_handle: bool, invocation: Invocation) -> Outcome:
-        name = grpc_name(invocation.arguments[0]._target)
-        return destinations.call(name, _has_failed(invocation), invocation.result if has_handle else None)
+    def classify_start(timing: Timing, result: Any, error: BaseException | None) -> Outcome:
+        handle = result if isinstance(result, module._Rendezvous) else None
+        return destinations.call(grpc_name(timing.subject._target), _has_failed(error), handle)
 
-    timer = OperationTimer(profiler)
+    def start(method: Any) -> Timing | None:
+        return timed(profiler, method, classify_start)
+
+    def classify_wait(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
+        return destinations.wait(timing, is_server_error(timing.subject._state.code) or _has_failed(error))
+
+    def wait(handle: Any) -> Timing | None:
+        return timed(profiler, handle, classify_wait)
+
     for class_name in _SINGLE_RESPONSE:
         for name in ("__call__", "with_call", "future"):
-            timer.wrap(getattr(module, class_name), name, partial(call, name == "future"))
+            wrap(getattr(module, class_name), name, around=start)
     for class_name in _MANY_RESPONSES:
-        timer.wrap(getattr(module, class_name), "__call__", partial(call, True))
-    timer.wrap(module._MultiThreadedRendezvous, "result", partial(_read, destinations))
-    for handle in (module._MultiThreadedRendezvous, module._SingleThreadedRendezvous):
-        timer.wrap(handle, "_next", partial(_read, destinations))
+        wrap(getattr(module, class_name), "__call__", around=start)
+    for name in ("_next", "result", "exception", "traceback", *_STATUS_METHODS):
+        wrap(module._MultiThreadedRendezvous, name, around=wait)
+    for name in ("_next", "initial_metadata"):  # its other methods never wait
+        wrap(module._SingleThreadedRendezvous, name, around=wait)
 
 
 def _hook_asyncio_channel(profiler: ProcessProfiler, destinations: Destinations, aio: Any) -> None:
     """Hook the calls below the interceptors. They know only the compiled channel, which does not reveal its target."""
-    calls, initialize = aio._call, aio._channel.Channel.__init__
-    names: dict[int, tuple[str, object]] = {}  # by the address of the compiled channel
+    calls = aio._call
+    names: WeakIdentityMap[str] = WeakIdentityMap()  # by compiled channel
 
-    @wraps(initialize)
-    def initialize_channel(channel: Any, target: Any, *arguments: Any, **keywords: Any) -> None:
-        initialize(channel, target, *arguments, **keywords)
-        address = id(getattr(channel, "_channel", None))
-        names[address] = grpc_name(target), weakref.ref(channel, lambda _: names.pop(address, None))
+    def note_target(_result: None, channel: Any, target: Any) -> None:
+        names.set(channel._channel, grpc_name(target), owner=channel)
 
-    def start(invocation: Invocation) -> Outcome:
-        known = (names.get(id(argument)) for argument in invocation.arguments)
-        name, _ = next(filter(None, known), (UNNAMED_HOST, None))
-        return invocation.error is None and destinations.call(name, False, invocation.arguments[0])
+    def classify_start(timing: Timing, _result: None, error: BaseException | None) -> Outcome:
+        return error is None and destinations.call(timing.detail, False, timing.subject)
 
-    timer, read = OperationTimer(profiler), partial(_read, destinations)
-    aio._channel.Channel.__init__ = initialize_channel
+    def start(call: Any, *, channel: Any) -> Timing | None:
+        return timed(profiler, call, classify_start, names.get(channel) or UNNAMED_HOST)
+
+    def classify_wait(timing: Timing, result: Any, error: BaseException | None) -> Outcome:
+        is_status = type(result).__name__ == "StatusCode"
+        return destinations.wait(timing, is_server_error(result) if is_status else _has_failed(error))
+
+    def wait(call: Any) -> Timing | None:
+        return timed(profiler, call, classify_wait)
+
+    wrap(aio._channel.Channel, "__init__", after=note_target)
     for kind in (calls.UnaryUnaryCall, calls.UnaryStreamCall, calls.StreamUnaryCall, calls.StreamStreamCall):
-        timer.wrap(kind, "__init__", start)
-    timer.wrap_async(calls._StreamResponseMixin, "_read", read)
-    timer.wrap_async(calls.Call, "_raise_for_status", read)
-
-    original = calls._UnaryResponseMixin.__await__
-    wait = timer.timed_async(types.coroutine(lambda call: (yield from original(call))), read)
-    calls._UnaryResponseMixin.__await__ = lambda call: wait(call).__await__()
+        wrap(kind, "__init__", around=start)
+    for name in ("_raise_for_status", *_STATUS_METHODS):
+        wrap(calls.Call, name, around=wait)
+    wrap(calls._StreamResponseMixin, "_read", around=wait)
+    wrap(calls._UnaryResponseMixin, "__await__", around=wait)
 
 
 HOOKS = {"grpc._channel": _hook_channel, "grpc.aio": _hook_asyncio_channel}

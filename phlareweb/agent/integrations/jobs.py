@@ -5,15 +5,17 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable
-from contextlib import suppress
-from functools import partial, wraps
+from functools import partial
 from typing import Any
 
-from phlareweb.agent.calls import Call, running_call, unix_seconds
+from phlareweb.agent.calls import running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.errors import suppress_own
+from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrap
 
 #: Names of queues and routing keys may contain ids, which must not use up the label sets of tasks.
 MAX_QUEUES = 100
@@ -37,20 +39,20 @@ def job_labels(function: Any) -> LabelPairs:
     return (("task", f"{getattr(named, '__module__', None) or 'builtins'}.{named.__qualname__}"),)
 
 
-def run_job(
-    profiler: ProcessProfiler, labels: LabelPairs, function: Callable[[], Any], queued_at: object = None
-) -> Any:
-    """Run a function as one call, which fails if the function raises. ``queued_at`` is a Unix time."""
-    call = profiler.begin_call(labels)
-    if isinstance(queued_at, int | float):
-        count_wait(profiler, unix_seconds() - queued_at)
-    try:
-        return function()
-    except BaseException as error:
-        call.fail(error)
-        raise
-    finally:
-        call.end()
+class Job(CallScope):
+    """One run of a task."""
+
+    __slots__ = ("_queued_at",)
+
+    def __init__(self, profiler: ProcessProfiler, labels: LabelPairs, queued_at: object = None) -> None:
+        """``queued_at`` is a Unix time."""
+        super().__init__(profiler, labels)
+        self._queued_at = queued_at
+
+    def enter(self) -> None:
+        super().enter()
+        if isinstance(self._queued_at, int | float):
+            count_wait(self.profiler, unix_seconds() - self._queued_at)
 
 
 def _unix_time(timestamp: Any) -> float:
@@ -59,35 +61,59 @@ def _unix_time(timestamp: Any) -> float:
     return float((timestamp if timestamp.tzinfo else timestamp.replace(tzinfo=utc)).timestamp())
 
 
+def _celery_due_time(request: Any) -> float | None:
+    # Protocol 2 makes each header an attribute. Sentry replaces `headers`, which is all that protocol 1 has.
+    sent_at = getattr(request, _QUEUED_AT, None) or (getattr(request, "headers", None) or {}).get(_QUEUED_AT)
+    if not isinstance(sent_at, int | float):
+        return None
+    if not request.eta:
+        return sent_at
+    with suppress_own(ValueError):
+        return max(sent_at, _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(request.eta))))
+    return None
+
+
+class _CeleryJob(Job):
+    """Begins and ends in separate signals. A time limit can keep Celery from sending the second one."""
+
+    __slots__ = ("_request", "_task")
+
+    def __init__(self, profiler: ProcessProfiler, task: Any) -> None:
+        self._task, self._request = task, getattr(task, "request", None)
+        delivery = getattr(self._request, "delivery_info", None) or {}
+        queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
+        super().__init__(profiler, _task_labels(getattr(task, "name", ""), queue), _celery_due_time(self._request))
+
+    def is_left_over(self) -> bool:
+        """Return whether this is the current call, although its task has ended."""
+        return (
+            hasattr(self, "call")
+            and self.call is running_call()
+            and self._request not in self._task.request_stack.stack
+        )
+
+
 def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
-    running: dict[int, Call] = {}  # by the address of the task's request; a retry has the same task id
+    running: dict[int, _CeleryJob] = {}  # by the address of the task's request; a retry has the same task id
 
     def on_publish(headers: Any = None, **_keywords: Any) -> None:
         if type(headers) is dict and profiler.is_enabled and profiler.config.queue_time:
             headers[_QUEUED_AT] = unix_seconds()
 
-    def count_task_wait(request: Any, due_at: float) -> None:
-        if request.eta:  # the worker waits for this time by its own clock
-            due_at = max(due_at, _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(request.eta))))
-        count_wait(profiler, unix_seconds() - due_at)
-
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
 
     def on_task_start(task: Any = None, **_keywords: Any) -> None:
-        request = getattr(task, "request", None)
-        delivery = getattr(request, "delivery_info", None) or {}
-        queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
-        running[id(request)] = profiler.begin_call(_task_labels(getattr(task, "name", ""), queue))
-        # Protocol 2 makes each header an attribute. Sentry replaces `headers`, which is all that protocol 1 has.
-        sent_at = getattr(request, _QUEUED_AT, None) or (getattr(request, "headers", None) or {}).get(_QUEUED_AT)
-        if isinstance(sent_at, int | float):
-            with suppress(ValueError):  # an invalid `eta`
-                count_task_wait(request, sent_at)
+        if running_call() is not None:
+            for key, job in running.copy().items():
+                if job.is_left_over():
+                    running.pop(key).abort(None)
+        job = running[id(getattr(task, "request", None))] = _CeleryJob(profiler, task)
+        job.enter()
 
     def fail(task: Any, error: object) -> None:
-        if isinstance(error, BaseException) and (call := running.get(id(getattr(task, "request", None)))):
-            call.fail(error)
+        if isinstance(error, BaseException) and (job := running.get(id(getattr(task, "request", None)))):
+            job.call.fail(error)
 
     def on_failure(sender: Any = None, **_keywords: Any) -> None:
         fail(sender, sys.exception())  # the signal's exception may be a copy without a traceback
@@ -98,63 +124,65 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
     def on_task_end(task: Any = None, state: Any = None, **_keywords: Any) -> None:
         if state is None:  # an eager task propagates its exception
             fail(task, sys.exception())
-        if (call := running.pop(id(getattr(task, "request", None)), None)) is not None:
-            call.end()
+        if job := running.get(key := id(getattr(task, "request", None))):
+            job.end()
+            del running[key]
 
-    signals.before_task_publish.connect(on_publish, weak=False)
-    signals.worker_process_init.connect(on_worker_start, weak=False)
-    signals.task_prerun.connect(on_task_start, weak=False)
-    signals.task_failure.connect(on_failure, weak=False)
-    signals.task_retry.connect(on_retry, weak=False)
-    signals.task_postrun.connect(on_task_end, weak=False)
+    def raise_interruption(responses: Any, _signal: Any, sender: Any) -> None:
+        """Celery only logs the exception of a receiver, even if it is a task's time limit."""
+        for receiver, error in responses:
+            if isinstance(error, Exception) and receiver in receivers.values():
+                if job := running.pop(id(getattr(sender, "request", None)), None):
+                    job.abort(None)
+                raise error
+
+    receivers: dict[str, Callable[..., None]] = {
+        "before_task_publish": on_publish,
+        "worker_process_init": on_worker_start,
+        "task_prerun": on_task_start,
+        "task_failure": on_failure,
+        "task_retry": on_retry,
+        "task_postrun": on_task_end,
+    }
+    for name, receiver in receivers.items():
+        getattr(signals, name).connect(receiver, weak=False)
+    wrap(signals.Signal, "send", after=raise_interruption)
 
 
 def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
-    original = module.Job.perform
-
-    @wraps(original)
-    def perform(job: Any, *arguments: Any, **keywords: Any) -> Any:
-        try:
+    def new_job(job: Any) -> Scope:
+        labels = _task_labels("", "")
+        with suppress_own(Exception):  # the job cannot be deserialized, which RQ reports itself
             labels = _task_labels(job.func_name, job.origin)
-        except Exception:  # the job cannot be deserialized, which RQ reports itself
-            labels = _task_labels("", "")
-        queued_at = _unix_time(job.enqueued_at) if getattr(job, "enqueued_at", None) else None
-        return run_job(profiler, labels, partial(original, job, *arguments, **keywords), queued_at)
+        return Job(profiler, labels, _unix_time(job.enqueued_at) if getattr(job, "enqueued_at", None) else None)
 
-    module.Job.perform = perform
+    wrap(module.Job, "perform", around=new_job)
 
 
 def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
     thread = getattr(dramatiq.worker, "WorkerThread", None) or dramatiq.worker._WorkerThread
-    process, store_exception = thread.process_message, dramatiq.MessageProxy.stuff_exception
     control_flow = (dramatiq.Retry, dramatiq.RateLimitExceeded, dramatiq.middleware.SkipMessage)
     is_worker = False
 
-    @wraps(process)
-    def process_message(worker: Any, message: Any) -> Any:
-        labels = _task_labels(message.actor_name, message.queue_name)
+    def new_job(_worker: Any, message: Any) -> Scope:
         queued_at = message.options.get(_QUEUED_AT, message.message_timestamp / 1000)
-        return run_job(profiler, labels, partial(process, worker, message), queued_at)
+        return Job(profiler, _task_labels(message.actor_name, message.queue_name), queued_at)
 
     # A message has the time of its creation. That is too early if a worker enqueues it: after a delay, for a retry, or
     # as the next step of a pipeline.
-    @wraps(emit_before := dramatiq.Broker.emit_before)
-    def stamp_message(broker: Any, signal: str, *arguments: Any, **keywords: Any) -> Any:
+    def stamp_message(_broker: Any, signal: str, message: Any) -> None:
         nonlocal is_worker
         is_worker = is_worker or signal == "worker_boot"
         if signal == "enqueue" and is_worker and profiler.config.queue_time:
-            options = arguments[0].options
-            options[_QUEUED_AT] = max(unix_seconds(), options.get("eta", 0) / 1000)
-        return emit_before(broker, signal, *arguments, **keywords)
+            message.options[_QUEUED_AT] = max(unix_seconds(), message.options.get("eta", 0) / 1000)
 
-    @wraps(store_exception)
-    def stuff_exception(message: Any, exception: BaseException) -> None:
+    def fail(_message: Any, exception: BaseException) -> None:
         if not isinstance(exception, control_flow) and (call := running_call()):
             call.fail(exception)
-        store_exception(message, exception)
 
-    thread.process_message, dramatiq.MessageProxy.stuff_exception = process_message, stuff_exception
-    dramatiq.Broker.emit_before = stamp_message
+    wrap(thread, "process_message", around=new_job)
+    wrap(dramatiq.MessageProxy, "stuff_exception", before=fail)
+    wrap(dramatiq.Broker, "emit_before", before=stamp_message)
 
 
 HOOKS = {"celery.signals": _hook_celery, "dramatiq": _hook_dramatiq, "rq.job": _hook_rq}

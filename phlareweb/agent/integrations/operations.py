@@ -2,127 +2,76 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from contextvars import ContextVar
-from functools import wraps
-from typing import Any, Literal, NamedTuple
+from types import FrameType
+from typing import Any, Literal
 
 from phlareweb.agent.calls import now_ns
-from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import Operation
+from phlareweb.agent.wrapping import Scope
 
-#: These modules call a driver on behalf of their own caller.
-_WRAPPERS = ("ddtrace.", "newrelic.", "opentelemetry.", "sentry_sdk.", "wrapt.", "psycopg2.extras")
+#: What a method call counts as, or False if it does not count.
+Outcome = Operation | Literal[False]
+#: Receives the timing, and the method's result and exception.
+Classifier = Callable[["Timing", Any, BaseException | None], Outcome]
 
 
-class Invocation(NamedTuple):
-    """A method call that has just ended."""
+class Timing(Scope):
+    """One call of a timed method. Operations that run inside it, such as those that feed an upload, are subtracted."""
 
-    arguments: tuple[Any, ...]  #: beginning with ``self``
-    keywords: dict[str, Any]
-    result: Any
-    error: BaseException | None
+    __slots__ = ("_outer", "_start_ns", "classify", "detail", "duration_ns", "profiler", "subject", "suspended")
+
+    profiler: ProcessProfiler
+    #: What the method works on, such as a connection. None once it has ended. ``native/drivers.c`` reads it.
+    subject: Any
+    classify: Classifier
+    detail: Any  #: free for the classifier
+    suspended: FrameType | None  #: see ``QueryCounter``
     duration_ns: int
+    _outer: Timing | None
+
+    def enter(self) -> None:
+        self._start_ns = now_ns()
+        current_timing.set(self)
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        self.duration_ns = duration_ns = now_ns() - self._start_ns
+        if duration_ns < 0:  # concurrent tasks ran inside it
+            duration_ns = 0
+        if (operation := self.classify(self, result, error)) is not False:
+            self.profiler.count_query(now_ns() - duration_ns, operation, self.suspended)
+        if self._outer is None:  # an ended timing stays in the context, where it has the same effect as none
+            self.subject = self.detail = self.suspended = None
+        else:
+            self._outer.exclude(duration_ns)
+            self.abort(None)
+
+    def abort(self, error: BaseException | None) -> None:
+        self.subject = self.detail = self.suspended = None
+        if self._outer is not None and current_timing.get() is self:
+            current_timing.set(self._outer)
+        self._outer = None
+
+    def exclude(self, duration_ns: int) -> None:
+        """Subtract the time of an inner operation, from this one and from those around it."""
+        self._start_ns += duration_ns
+        if self._outer is not None:
+            self._outer.exclude(duration_ns)
 
 
-#: Returns what an invocation counts as, or False if it does not count.
-Classifier = Callable[[Invocation], Operation | Literal[False]]
+current_timing: ContextVar[Timing | None] = ContextVar("phlare_timing", default=None)
 
 
-def report_uncounted(error: Exception) -> None:
-    """Report that a hook has failed. The error's message could contain the program's data."""
-    if not isinstance(error, RecursionError):  # the report would raise it again
-        report_once(f"some SQL queries or outgoing calls are not counted: {type(error).__name__}")
-
-
-class OperationTimer:
-    """Wraps methods. If one of them calls another, only the outer one counts."""
-
-    def __init__(
-        self,
-        profiler: ProcessProfiler,
-        is_timing: ContextVar[bool] | None = None,
-        ignored_callers: tuple[str, ...] = (),
-    ) -> None:
-        """``is_timing`` is None if the methods never call each other. ``ignored_callers`` are prefixes of modules."""
-        self._profiler, self._is_timing, self._ignored_callers = profiler, is_timing, ignored_callers
-        self._set_timing: Callable[[bool], object] = bool if is_timing is None else is_timing.set
-
-    def is_ignored(self) -> bool:
-        """Return whether the hook that calls this method must not count."""
-        if self._is_timing is not None and self._is_timing.get():
-            return True
-        caller = sys._getframe(1).f_back if self._ignored_callers else None
-        while caller is not None:
-            if not (module := str(caller.f_globals.get("__name__"))).startswith(_WRAPPERS):
-                return module.startswith(self._ignored_callers)
-            caller = caller.f_back
-        return False
-
-    def wrap(self, owner: Any, name: str, classify: Classifier) -> None:
-        """Time a method of a class."""
-        original, profiler, set_timing = getattr(owner, name), self._profiler, self._set_timing
-
-        @wraps(original)
-        def timed(*arguments: Any, **keywords: Any) -> Any:
-            if self.is_ignored():
-                return original(*arguments, **keywords)
-            set_timing(True)
-            result, start_ns = None, now_ns()
-            try:
-                return (result := original(*arguments, **keywords))
-            except BaseException:
-                result = _RAISED
-                raise
-            finally:
-                set_timing(False)
-                if counted := _classified(classify, start_ns, arguments, keywords, result):
-                    profiler.count_query(*counted)
-
-        setattr(owner, name, timed)
-
-    def wrap_async(self, owner: Any, name: str, classify: Classifier) -> None:
-        """Time a coroutine method of a class."""
-        setattr(owner, name, self.timed_async(getattr(owner, name), classify))
-
-    def timed_async(self, original: Callable[..., Any], classify: Classifier) -> Callable[..., Any]:
-        """Return a coroutine function that times ``original``."""
-        profiler, set_timing = self._profiler, self._set_timing
-
-        @wraps(original)
-        async def timed(*arguments: Any, **keywords: Any) -> Any:
-            if self.is_ignored():
-                return await original(*arguments, **keywords)
-            set_timing(True)
-            result, start_ns = None, now_ns()
-            try:
-                return (result := await original(*arguments, **keywords))
-            except BaseException:
-                result = _RAISED
-                raise
-            finally:
-                set_timing(False)
-                if counted := _classified(classify, start_ns, arguments, keywords, result):
-                    profiler.count_query(*counted)
-
-        return timed
-
-
-#: Stands for the exception. In a variable of the wrapper, the exception and its traceback would form a cycle.
-_RAISED: Any = object()
-
-
-def _classified(
-    classify: Classifier, start_ns: int, arguments: tuple[Any, ...], keywords: dict[str, Any], result: Any
-) -> tuple[int, Operation] | None:
-    """Return the arguments of ``count_query``. The start is moved so that classifying adds nothing to the duration."""
-    duration_ns = now_ns() - start_ns
-    result, failure = (None, sys.exception()) if result is _RAISED else (result, None)
-    try:
-        operation = classify(Invocation(arguments, keywords, result, failure, duration_ns))
-    except Exception as error:
-        report_uncounted(error)
-        return None
-    return None if operation is False else (now_ns() - duration_ns, operation)
+def timed(profiler: ProcessProfiler, subject: object, classify: Classifier, detail: object = None) -> Timing | None:
+    """Return the scope for a method, or None if an outer method with the same subject is timing it already."""
+    if (outer := current_timing.get()) is not None:
+        if outer.subject is None:
+            outer = None
+        elif outer.subject is subject:
+            return None
+    timing = Timing()  # an `__init__` would double the cost of this function
+    timing.profiler, timing.subject, timing.classify = profiler, subject, classify
+    timing.detail, timing.suspended, timing._outer = detail, None, outer
+    return timing

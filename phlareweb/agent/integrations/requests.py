@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import sys
-from functools import wraps
 from typing import Any
 
 from phlareweb.agent.calls import current_call
 from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import wrap
 
 #: The route of a request that no known framework has routed.
 NO_ROUTE = ("route", "[no route]")
@@ -35,12 +37,10 @@ _SERVER_MODULES = ("gunicorn.http.", "gevent.pywsgi", "cheroot.", "werkzeug.serv
 _SOCKET_MODULES = ("socket", "ssl", "pyio", "gevent._socket", "gevent.ssl")
 
 
-class RunningRequest:
-    """A request whose response is not complete yet. Creating one begins its call."""
+class RunningRequest(CallScope):
+    """A request whose response is not complete yet."""
 
     __slots__ = (
-        "_method",
-        "call",
         "handled_error",
         "has_status",
         "is_buffered",
@@ -63,15 +63,18 @@ class RunningRequest:
         self.is_buffered = False
         #: The last exception that the framework turned into a response. It is a failure only if the status is 5xx.
         self.handled_error: BaseException | None = None
-        labels = _INITIAL_LABELS.get(method, _OTHER_METHOD)
-        self._method = labels[1]
-        self.call = profiler.begin_call(labels)
+        # Subclasses also repeat a few lines instead of calling `super`, because this runs for every request.
+        self.profiler, self.outer_call = profiler, current_call.get()
+        self.labels = _INITIAL_LABELS.get(method, _OTHER_METHOD)
+
+    def enter(self) -> Any:
+        self.call = self.profiler.begin_call(self.labels)
         self.call.state = self
 
     def set_route(self, pattern: object, more: LabelPairs = ()) -> None:
         """Name the request after the pattern that matched it."""
         self.is_routed = True
-        labels = ("route", self.prefix + str(pattern)), self._method
+        labels = ("route", self.prefix + str(pattern)), self.labels[1]
         self.call.rename((*labels, *more, STREAM) if self.is_stream else labels + more)
 
     def mark_as_stream(self) -> None:
@@ -125,8 +128,7 @@ class RunningRequest:
             self.fail(error)
 
     def end(self) -> None:
-        """End the call. Further calls of this method do nothing."""
-        self.call.state = self.handled_error = self.scope = None  # these can be reference cycles
+        self.call.state = self.handled_error = self.scope = self.outer_call = None  # these can be reference cycles
         self.call.end()
 
 
@@ -162,8 +164,9 @@ def is_event_stream(headers: Any, types: tuple[Any, ...] = EVENT_STREAM_TYPES) -
         for _, value in headers if type(headers) is list else ():
             if value.startswith(types):
                 return True
-    except (AttributeError, TypeError, ValueError):  # the server reports invalid headers itself
-        pass
+    except (AttributeError, TypeError, ValueError) as error:  # the server reports invalid headers itself
+        if not is_own_error(error):
+            raise
     return False
 
 
@@ -181,16 +184,13 @@ def note_handled_error(*_arguments: object, **_keywords: object) -> None:
 
 def note_errors_of_responses(response_class: Any) -> None:
     """Hook a class, so that a response that the application builds in an ``except`` block names that exception."""
-    original = response_class.__init__
 
-    @wraps(original)
-    def initialize(*arguments: Any, **keywords: Any) -> None:
+    def note_error() -> None:
         # An error page may handle exceptions of its own, as Django's does if it has no template.
         if sys.exception() is not None and (request := running_request()) and request.handled_error is None:
             request.handled_error = sys.exception()
-        original(*arguments, **keywords)
 
-    response_class.__init__ = initialize
+    wrap(response_class, "__init__", before=note_error)
 
 
 def sole_error(error: BaseException) -> BaseException:

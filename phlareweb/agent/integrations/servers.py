@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import operator
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import partial
 from typing import Any
 
 from phlareweb.agent.import_hooks import report_unsupported
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.wsgi import wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import WRAPPER_FILE, wrap
 
 Boundary = Callable[[ProcessProfiler, Callable[..., Any]], Callable[..., Any]]
 
@@ -22,9 +22,24 @@ class _MeasuredApplication(partial):
         return getattr(self.args[0], name)
 
 
+async def _call_asgi(application: Any, scope: Any, receive: Any, send: Any) -> Any:
+    return await application(scope, receive, send)
+
+
+def _call_wsgi(application: Any, environ: Any, start_response: Any) -> Any:
+    return application(environ, start_response)
+
+
+def _serving(profiler: ProcessProfiler, boundary: Boundary) -> Callable[..., Any]:
+    """Return a function that calls its first argument, an application, inside the boundary."""
+    return boundary(profiler, _call_asgi if boundary is asgi_boundary else _call_wsgi)
+
+
 def _measured(serve: Any, application: Any) -> Any:
     """Return the application inside the boundary ``serve``, unless its framework already provides that boundary."""
-    if not callable(application) or getattr(type(application).__call__, "__code__", None) is serve.__code__:
+    if not callable(application) or type(application) is _MeasuredApplication:
+        return application
+    if getattr(getattr(type(application).__call__, "__code__", None), "co_filename", None) == WRAPPER_FILE:
         return application
     if getattr(application, "__module__", None) == "prometheus_client.exposition":  # would make workers web services
         return application
@@ -34,33 +49,25 @@ def _measured(serve: Any, application: Any) -> Any:
 def _hook_argument(boundary: Boundary, path: str, profiler: ProcessProfiler, module: Any) -> None:
     """Hook a function or a ``Class.method`` whose first argument is the application."""
     class_name, _, name = path.rpartition(".")
-    owner, index = (getattr(module, class_name), 1) if class_name else (module, 0)
-    original, serve = getattr(owner, name), boundary(profiler, operator.call)
-
-    @wraps(original)
-    def with_measured_application(*arguments: Any, **keywords: Any) -> Any:
-        if len(arguments) > index:
-            arguments = (*arguments[:index], _measured(serve, arguments[index]), *arguments[index + 1 :])
-        return original(*arguments, **keywords)
-
-    setattr(owner, name, with_measured_application)
+    serve = _serving(profiler, boundary)
+    if class_name:
+        wrap(getattr(module, class_name), name, before=lambda _self, app: _measured(serve, app), replaces=(1,))
+    else:
+        wrap(module, name, before=lambda app: _measured(serve, app), replaces=(0,))
 
 
 def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: ProcessProfiler, module: Any) -> None:
     """Hook the ``Class.method`` that starts a server, which has the application in ``attribute``."""
     class_name, name = path.split(".")
-    owner = getattr(module, class_name)
-    original, serve = getattr(owner, name), boundary(profiler, operator.call)
+    serve = _serving(profiler, boundary)
 
-    @wraps(original)
-    def run(server: Any, *arguments: Any, **keywords: Any) -> Any:
+    def measure(server: Any) -> None:
         if hasattr(server, attribute):
             setattr(server, attribute, _measured(serve, getattr(server, attribute)))
         else:
             report_unsupported(module.__name__, f"{class_name} has no attribute {attribute!r}")
-        return original(server, *arguments, **keywords)
 
-    setattr(owner, name, run)
+    wrap(getattr(module, class_name), name, before=measure)
 
 
 def _hook_hypercorn(profiler: ProcessProfiler, module: Any) -> None:
@@ -69,18 +76,16 @@ def _hook_hypercorn(profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_uvicorn(profiler: ProcessProfiler, module: Any) -> None:
-    original, serve = module.Config.load, asgi_boundary(profiler, operator.call)
+    serve = _serving(profiler, asgi_boundary)
 
-    @wraps(original)
-    def load(config: Any) -> None:
-        original(config)
+    def measure(_result: None, config: Any) -> None:
         # Inside uvicorn's own middleware, most applications need no second boundary.
         if type(config.loaded_app).__name__ == "ProxyHeadersMiddleware":
             config.loaded_app.app = _measured(serve, config.loaded_app.app)
         else:
             config.loaded_app = _measured(serve, config.loaded_app)
 
-    module.Config.load = load
+    wrap(module.Config, "load", after=measure)
 
 
 HOOKS = {

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial, wraps
 from typing import Any
 
-from phlareweb.agent.integrations.asgi import asgi_boundary
+from phlareweb.agent.integrations.asgi import asgi_boundary, asgi_requests
+from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.integrations.jobs import job_labels
 from phlareweb.agent.integrations.requests import note_errors_of_responses, note_handled_error, running_request
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrap
 
 
 def _hook_application(profiler: ProcessProfiler, module: Any) -> None:
@@ -17,30 +17,27 @@ def _hook_application(profiler: ProcessProfiler, module: Any) -> None:
 
 
 def _hook_routing(profiler: ProcessProfiler, module: Any) -> None:
-    original = module.Mount.handle
-
-    @wraps(original)
-    def handle(mount: Any, scope: Any, receive: Any, send: Any) -> Any:
+    def enter_mount(mount: Any) -> None:
         if running := running_request():
             running.enter_mount(getattr(mount, "path", ""))
-        return original(mount, scope, receive, send)
 
-    module.Mount.handle = handle
-    module.Route.handle = _naming(profiler, module.Route.handle)
-    module.WebSocketRoute.handle = _naming(profiler, module.WebSocketRoute.handle)
+    wrap(module.Mount, "handle", before=enter_mount)
+    _hook_route(profiler, module.Route)
+    _hook_route(profiler, module.WebSocketRoute)
 
 
-def _naming(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(original)
-    def handle(route: Any, scope: Any, receive: Any, send: Any, has_boundary: bool = False) -> Any:
+def _hook_route(profiler: ProcessProfiler, route_class: Any) -> None:
+    new_request = asgi_requests(profiler)
+
+    def ensure_request(route: Any, scope: Any, receive: Any, send: Any) -> Scope | None:
+        """A router can be used without an application."""
+        return None if running_request() else new_request(route, scope, receive, send)
+
+    def name_request(route: Any, scope: Any) -> None:
         if running := running_request():
             running.set_route(_pattern_of(route, scope))
-        elif not has_boundary:  # a router is used without an application
-            return serve(route, scope, receive, send)
-        return original(route, scope, receive, send)
 
-    serve = asgi_boundary(profiler, partial(handle, has_boundary=True))
-    return handle
+    wrap(route_class, "handle", around=ensure_request, before=name_request, replaces=(2, 3), is_async=True)
 
 
 def _pattern_of(route: Any, scope: Any) -> object:
@@ -55,45 +52,41 @@ def _pattern_of(route: Any, scope: Any) -> object:
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
     # Depending on its version, FastAPI inherits Starlette's method, extends it or replaces it.
     for route in (module.APIRoute, module.APIWebSocketRoute):
-        if (original := vars(route).get("handle")) is not None:
-            route.handle = _naming(profiler, original)
+        if "handle" in vars(route):
+            _hook_route(profiler, route)
 
 
 def _hook_exception_handler(_profiler: ProcessProfiler, module: Any) -> None:
     """Note each exception of an endpoint, because a middleware may send the error response from another task."""
-    original = module._lookup_exception_handler
-
-    @wraps(original)
-    def look_up(*arguments: Any) -> Any:
-        note_handled_error()
-        return original(*arguments)
-
-    module._lookup_exception_handler = look_up
+    wrap(module, "_lookup_exception_handler", before=note_handled_error)
 
 
 def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:
     note_errors_of_responses(module.Response)
 
 
+class _BackgroundTask(CallScope):
+    """Is not a part of its request, whose response a middleware's task may still be sending."""
+
+    __slots__ = ("_request",)
+
+    def __init__(self, profiler: ProcessProfiler, task: Any) -> None:
+        super().__init__(profiler, job_labels(getattr(task, "func", task)))
+        self._request = running_request()
+
+    def enter(self) -> None:
+        if self._request:
+            self._request.call.suspend()
+        super().enter()
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        super().leave(result, error if isinstance(error, Exception) else None)
+        if self._request:
+            self._request.call.resume()
+
+
 def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
-    original = module.BackgroundTask.__call__
-
-    @wraps(original)
-    async def run_task(task: Any) -> None:
-        if running := running_request():  # a middleware's task is still sending the response
-            running.call.suspend()
-        call = profiler.begin_call(job_labels(getattr(task, "func", task)))
-        try:
-            await original(task)
-        except Exception as error:
-            call.fail(error)
-            raise
-        finally:
-            call.end()
-            if running:
-                running.call.resume()
-
-    module.BackgroundTask.__call__ = run_task
+    wrap(module.BackgroundTask, "__call__", around=lambda task: _BackgroundTask(profiler, task), is_async=True)
 
 
 HOOKS = {

@@ -12,6 +12,8 @@ import re
 from functools import cache
 from typing import Any
 
+from phlareweb.agent.errors import is_own_error
+
 MAX_STATEMENT_LENGTH = 600
 #: Per process. Further statements are counted under :data:`OTHER_STATEMENTS`.
 MAX_STATEMENTS = 1000
@@ -158,7 +160,9 @@ class StatementCache:
         try:
             key = (query if type(query) is str else _text_of(query), dialect, has_failed)
             return self._by_text.get(key) or self._add(key) or None
-        except Exception:  # the driver reports an invalid query itself
+        except Exception as error:  # the driver reports an invalid query itself
+            if not is_own_error(error):
+                raise
             return None
 
     def _add(self, key: tuple[str, str, bool]) -> str:

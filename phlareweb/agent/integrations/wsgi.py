@@ -3,67 +3,84 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from functools import wraps
 from typing import Any
+from weakref import ref
 
 from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import INVALID_RESPONSE, RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.wrapping import Scope, wrapper
 
 
 def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap the ``__call__`` method of a WSGI application."""
 
-    @wraps(original)
-    def serve(application: Any, environ: Any, start_response: Any) -> Any:
+    def new_request(_application: Any, environ: Any, start_response: Any) -> Scope | None:
         if (outer := running_request()) and outer.continues_in(environ):
-            return original(application, environ, start_response)
-        if not outer:
-            count_host(profiler, environ.get("HTTP_HOST"))
-        request = RunningRequest(profiler, environ.get("REQUEST_METHOD"), environ)
-        if "HTTP_X_REQUEST_START" in environ and not outer:
-            count_request_wait(profiler, environ["HTTP_X_REQUEST_START"])
-        if is_websocket := "HTTP_UPGRADE" in environ and environ["HTTP_UPGRADE"].lower() == "websocket":
-            request.mark_as_stream()
-            request.has_status = True  # the application takes over the socket
+            return None
+        request = _WsgiRequest(profiler, environ.get("REQUEST_METHOD"), environ)
+        request.server_start_response, request.is_outermost = start_response, outer is None
+        return request
 
-        def start_observed_response(status: Any, *arguments: Any, **keywords: Any) -> Any:
-            request.has_status = True
-            if isinstance(status, str) and status >= "5":
-                request.fail_with_status(status[:3])
-            if not request.is_buffered and arguments and is_event_stream(arguments[0]):
-                request.mark_as_stream()
-            return start_response(status, *arguments, **keywords)
+    return wrapper(original, around=new_request, replaces=(2,))
 
-        try:
-            body = original(application, environ, start_observed_response)
-        except BaseException as error:  # gunicorn's and gevent's timeouts are not subclasses of Exception
+
+class _WsgiRequest(RunningRequest):
+    """Observes the status and the body that the application passes to the server."""
+
+    __slots__ = ("_is_websocket", "is_outermost", "server_start_response")
+
+    is_outermost: bool
+    server_start_response: Any
+
+    def enter(self) -> Any:
+        environ = self.scope
+        if self.is_outermost:
+            count_host(self.profiler, environ.get("HTTP_HOST"))
+        self.call = self.profiler.begin_call(self.labels)
+        self.call.state = self
+        if "HTTP_X_REQUEST_START" in environ and self.is_outermost:
+            count_request_wait(self.profiler, environ["HTTP_X_REQUEST_START"])
+        self._is_websocket = "HTTP_UPGRADE" in environ and environ["HTTP_UPGRADE"].lower() == "websocket"
+        if self._is_websocket:
+            self.mark_as_stream()
+            self.has_status = True  # the application takes over the socket
+        return self.start_response
+
+    def start_response(self, status: Any, *arguments: Any, **keywords: Any) -> Any:
+        self.has_status = True
+        if isinstance(status, str) and status >= "5":
+            self.fail_with_status(status[:3])
+        if not self.is_buffered and arguments and is_event_stream(arguments[0]):
+            self.mark_as_stream()
+        return self.server_start_response(status, *arguments, **keywords)
+
+    def leave(self, result: Any, error: BaseException | None) -> Any:
+        if error is not None:
             # After a WebSocket, libraries raise these two to keep the server from sending a response.
-            if not (is_websocket and type(error) in (StopIteration, ConnectionError)):
-                request.fail(error)
-            request.end()
-            raise
-        if not request.is_buffered or type(body).__name__ == "generator":
-            if _is_stream(body, environ):
-                return StreamedBody(request, body)
-            if not (request.has_status and _has_bytes(body)) and not is_websocket:
-                request.call.fail(INVALID_RESPONSE)
-        request.end()
-        return body
-
-    return serve
+            if not (self._is_websocket and type(error) in (StopIteration, ConnectionError)):
+                self.fail(error)
+        elif not self.is_buffered or result.__class__.__name__ == "generator":
+            if _is_stream(result, self.scope):
+                return StreamedBody(self, result)
+            if not (self.has_status and _has_bytes(result)) and not self._is_websocket:
+                self.call.fail(INVALID_RESPONSE)
+        self.end()
+        return None
 
 
 def _is_stream(body: Any, environ: Any) -> bool:
     """Return whether iterating over a body runs the application's code.
 
-    Other bodies must reach the server unwrapped, because it takes their length or sends them with ``sendfile``. Like
-    servers, this asks the object and not its type, because the type of a tracer's proxy has every special method.
+    Other bodies must reach the server unwrapped, because it takes their length or sends them with ``sendfile``. A
+    transparent proxy has every special method, so the class of the object behind it must have a length too.
     """
-    kind = body.__class__
+    kind = getattr(body, "__wrapped__", body).__class__
+    if hasattr(body, "__len__") and hasattr(kind, "__len__"):
+        return False
     is_file = kind is environ.get("wsgi.file_wrapper") or kind.__name__ == "FileWrapper" or hasattr(body, "fileno")
-    return hasattr(body, "__iter__") and not hasattr(body, "__len__") and not is_file
+    return hasattr(body, "__iter__") and not is_file
 
 
 def _has_bytes(body: Any) -> bool:
@@ -79,6 +96,9 @@ class StreamedBody:
     def __init__(self, request: RunningRequest, body: Any) -> None:
         self._request, self._body = request, body
         self._chunks: Iterator[Any] | None = None
+        # A test client may neither read nor close a stream. Such a request has no duration, so it is not counted.
+        # `__del__` would run for every stream, and lose an exception that arrives meanwhile.
+        self._on_abandoned: object = ref(self, lambda _: request.abort(None))
         request.call.suspend()
 
     def __getattr__(self, name: str) -> Any:
@@ -89,30 +109,34 @@ class StreamedBody:
 
     def __next__(self) -> Any:
         call = self._request.call
-        call.resume()
         try:
+            call.resume()
             if self._chunks is None:
                 self._chunks = iter(self._body)
             chunk = next(self._chunks)
-        except BaseException as error:
-            if not isinstance(error, StopIteration):
-                self._request.fail(error)
-            elif not self._request.has_status:
+            if type(chunk) is str:
                 call.fail(INVALID_RESPONSE)
-            self._request.end()
+            call.suspend()
+        except BaseException as error:
+            try:
+                if not isinstance(error, StopIteration):
+                    self._request.fail(error)
+                elif not self._request.has_status:
+                    call.fail(INVALID_RESPONSE)
+                self._end()
+            except BaseException as interruption:
+                self._request.abort(interruption)
+                raise
             raise
-        if type(chunk) is str:
-            call.fail(INVALID_RESPONSE)
-        call.suspend()
         return chunk
 
     def close(self) -> None:
-        self._request.end()
-        if hasattr(self._body, "close"):
-            self._body.close()
+        try:
+            self._end()
+        finally:
+            if hasattr(self._body, "close"):
+                self._body.close()
 
-    def __del__(self) -> None:
-        # A test client may neither read nor close a stream. Such a request has no duration, so it is not counted.
-        if not self._request.call.has_ended:
-            self._request.call.rename(())
-            self._request.end()
+    def _end(self) -> None:
+        self._request.end()
+        self._on_abandoned = None

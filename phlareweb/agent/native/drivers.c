@@ -15,8 +15,8 @@ typedef PyObject *(*method)(PyObject *, void *, void *, void *);
 
 static struct hook { method original; int flags; PyObject *observer; } hooks[7];
 static size_t hook_count;
-/* A context variable that is True while an ORM counts the query. */
-static PyObject *counted_variable;
+/* `current_timing` of `operations.py`, and the name of its value's attribute. */
+static PyObject *timing_variable, *subject_name;
 
 static int weight_at(int64_t now_ns) {
     static int64_t second_ns;
@@ -33,10 +33,13 @@ static PyObject *first_argument(int flags, void *a, void *b) {
 }
 
 static bool is_counted_by_orm(void) {
-    PyObject *value = NULL;
-    python.get_variable(counted_variable, NULL, &value);
-    Py_XDECREF(value);
-    return value == Py_True;
+    PyObject *timing = NULL;
+    python.get_variable(timing_variable, NULL, &timing);
+    PyObject *subject = timing && timing != Py_None ? PyObject_GetAttr(timing, subject_name) : NULL; /* always set */
+    bool is_query = subject && PyUnicode_CheckExact(subject) && PyUnicode_CompareWithASCIIString(subject, "query") == 0;
+    Py_XDECREF(subject);
+    Py_XDECREF(timing);
+    return is_query;
 }
 
 static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, void *b, void *c) {
@@ -46,6 +49,8 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
     PyObject *result = hook->original(cursor, a, b, c), *type, *error, *traceback;
     long long duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
     if (!weight) return result;
+    /* The handler of a timeout would otherwise run in the observer, and the slow query would not be counted. */
+    if (result && PyErr_CheckSignals() < 0) Py_CLEAR(result);
     PyErr_Fetch(&type, &error, &traceback);
     PyObject *none = PyObject_CallFunction(hook->observer, "OLiO", first_argument(hook->flags, a, b), duration_ns,
                                            weight, result ? Py_False : Py_True);
@@ -54,7 +59,7 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
         PyErr_Restore(type, error, traceback);
         return result;
     }
-    /* A signal handler of the program has raised while the observer ran. */
+    /* An exception of the program has arrived while the observer ran. */
     Py_XDECREF(result);
     Py_XDECREF(type);
     Py_XDECREF(error);
@@ -71,7 +76,8 @@ static const method replacements[] = {execute_0, execute_1, execute_2, execute_3
 
 bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObject *variable) {
     if (!is_recording) return true; /* the fallback runs instead */
-    if (!counted_variable) counted_variable = Py_NewRef(variable);
+    if (!subject_name && !(subject_name = PyUnicode_InternFromString("subject"))) return false;
+    if (!timing_variable) timing_variable = Py_NewRef(variable);
     PyMethodDef *entry = PyType_GetSlot((PyTypeObject *)type, Py_tp_methods);
     while (entry && entry->ml_name && strcmp(entry->ml_name, name) != 0) entry++;
     if (!entry || !entry->ml_name) return false;

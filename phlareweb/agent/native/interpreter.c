@@ -134,10 +134,22 @@ enum thread_activity activity_or_state_of(pid_t tid) {
     return name_end[2] == 'R' ? ACTIVITY_RUNNABLE : ACTIVITY_SLEEPS;
 }
 
+PyObject *is_own_error;
+
 bool ignore_error(void) {
-    if (PyErr_Occurred() && !PyErr_ExceptionMatches(PyExc_Exception)) return false;
-    PyErr_Clear();
-    return true;
+    if (!PyErr_Occurred()) return true;
+    if (PyErr_ExceptionMatches(PyExc_RecursionError)) return PyErr_Clear(), true; /* the check would fail too */
+    PyObject *type, *error, *traceback;
+    PyErr_Fetch(&type, &error, &traceback);
+    PyErr_NormalizeException(&type, &error, &traceback);
+    if (traceback) PyException_SetTraceback(error, traceback);
+    PyObject *is_own = PyObject_CallFunctionObjArgs(is_own_error, error, NULL);
+    Py_XDECREF(is_own);
+    if (is_own == Py_False) return PyErr_Restore(type, error, traceback), false;
+    Py_DECREF(type);
+    Py_DECREF(error);
+    Py_XDECREF(traceback);
+    return is_own != NULL;
 }
 
 bool replace_method(PyObject *type, const char *name, void *hook, void *original) {

@@ -50,7 +50,8 @@ bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *
 bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
 /* Another interpreter has its own GIL and objects. */
 static inline bool is_in_profiled_interpreter(void) { return PyInterpreterState_Get() == profiled_interpreter; }
-bool ignore_error(void); /* clears an Exception; returns false for KeyboardInterrupt and the like */
+extern PyObject *is_own_error; /* the function of `errors.py` */
+bool ignore_error(void);       /* clears an own error; returns false if the program's exception is set */
 /* Replaces the C function of a method. The type and its instances stay the same objects. */
 bool replace_method(PyObject *type, const char *name, void *hook, void *original);
 const char *own_frame(void);

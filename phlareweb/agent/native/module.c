@@ -101,12 +101,13 @@ FUNCTION(add_renderer) {
 }
 
 FUNCTION(hook_calls) {
-    PyObject *labels, *statements, *merge, *encode, *awaiting, *start, *attach;
-    if (!PyArg_ParseTuple(arguments, "O!O!OOOOO", &PyDict_Type, &labels, &PyDict_Type, &statements, &merge, &encode,
-                          &awaiting, &start, &attach))
+    PyObject *labels, *statements, *merge, *encode, *awaiting, *start, *attach, *is_own;
+    if (!PyArg_ParseTuple(arguments, "O!O!OOOOOO", &PyDict_Type, &labels, &PyDict_Type, &statements, &merge, &encode,
+                          &awaiting, &start, &attach, &is_own))
         return NULL;
     ensure_started = Py_NewRef(start);
     reattach = Py_NewRef(attach);
+    is_own_error = Py_NewRef(is_own);
     return calls_open(labels, merge, encode) && queries_open(statements, awaiting) ? Py_NewRef(Py_None) : NULL;
 }
 
