@@ -26,9 +26,10 @@ _LAUNCHER_FILE: Final = re.compile(r"(?:^|/)(?:(?:bin|Scripts)/[^/.]+(?:\.exe/__
 #: Library code that dispatches work, as ``file function``. Its callers started a server or passed a request on, and
 #: have nothing to do with what it runs.
 _DISPATCHER: Final = re.compile(
-    r"/(?:asyncio/(?:base_events|events|runners)|socketserver|wsgiref/handlers|gunicorn/workers/\w+"
+    r"/(?:asyncio/(?:events|runners)|socketserver|wsgiref/handlers|gunicorn/workers/\w+"
     r"|django/core/handlers/(?:base|exception)|celery/app/trace|dramatiq/worker|aiohttp/web_middlewares)\.py "
     r"|/(?:django/core/handlers|starlette|fastapi)/\S+ (?:\S+\.)?(?:__call__|call_next)$"
+    r"|/asyncio/base_events\.py (?:\S+\.)?(?:run_forever|run_until_complete|_run_once)$"
     r"|/flask/app\.py (?:\S+\.)?wsgi_app$"
 )
 

@@ -45,3 +45,12 @@ def test_go_libraries_are_recognised_in_a_build_with_trimmed_paths() -> None:
 
 def test_an_empty_profile_has_no_call_sites() -> None:
     assert not call_sites(empty_stack_profile())
+
+
+def test_a_c_function_in_a_worker_thread_counts_towards_the_line_that_awaits_it() -> None:
+    file = "/usr/lib/python3.12/asyncio/base_events.py"
+    hand_over, poll = CallSite("BaseEventLoop.run_in_executor", file, 863), CallSite("BaseEventLoop._run_once", file, 1)
+    job = CallSite("_WorkItem.run", "/usr/lib/python3.12/concurrent/futures/thread.py", 58)
+    in_thread = (MAIN, poll, LOOP, VIEW, hand_over, CallSite("[worker thread]", "", 0), job)
+
+    assert sites_of((in_thread, 5), ((MAIN, poll, SOCKET), 2)) == {VIEW: 5, SOCKET: 2}
