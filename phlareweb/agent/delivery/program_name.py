@@ -1,11 +1,16 @@
-"""Reads a command line: the default service name, the project's folder and package, and the interpreter's options."""
+"""Reads a command line: the default service name, the project's folder and package, and the interpreter's options.
+
+Arguments may be users' data or secrets. A word becomes a name only if it is in a position that names code, or if the
+project has a module of that name.
+"""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import pairwise
+from typing import NamedTuple
 
 #: Script and module names that do not identify a program. The name of the folder is used instead.
 _GENERIC_NAMES = frozenset(
@@ -23,9 +28,9 @@ _RESIDENT_PROGRAMS = (
     | {"arq", "dramatiq", "dramatiq-gevent", "huey_consumer", "ipykernel_launcher", "ipython", "ipython3", "jupyter"}
     | {"jupyter-lab", "jupyter-notebook", "pyuwsgi", "rq", "rqworker", "supervisord", "taskiq", "uwsgi"}
 )
-_RESIDENT_COMMANDS = frozenset(
-    {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runserver", "runworker", "shell", "shell_plus"}
-)
+_SERVER_COMMANDS = frozenset({"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runserver", "runworker"})
+_RESIDENT_COMMANDS = _SERVER_COMMANDS | {"shell", "shell_plus"}
+_QUEUE_WORKERS = frozenset({"celeryd", "dramatiq", "dramatiq-gevent", "huey_consumer", "rqworker"})
 _WITH_COMMANDS = frozenset({"django", "django-admin", "manage"})
 #: Commands that run one other program, with the number of words that follow them before it, options aside.
 _WRAPPERS = {
@@ -36,45 +41,72 @@ _WRAPPERS = {
 _WRAPPER_OPTIONS = frozenset(
     {"-n", "-p", "-s", "-u", "-w", "--directory", "--env-file", "--extra", "--from", "--group", "--index", "--name"}
     | {"--package", "--project", "--python", "--spec", "--with", "--with-editable", "--with-requirements"}
+    | {"-C", "-k", "--chdir", "--config-setting", "--default-index", "--extra-index-url", "--find-links", "--index-url"}
+    | {"--kill-after", "--pip-args", "--signal", "--unset"}
 )
 #: The options of servers whose value can look like an application.
-_SERVER_OPTIONS = frozenset({"-b", "-c", "--bind", "--config", "--http", "--loop", "--ws"})
+_SERVER_OPTIONS = r"-[bce]|--(?:bind|config|env|header|http|loop|ws|[\w-]*password)"
 _PYTHON = r"(?:python|pypy)[0-9.t]*"
 _APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[\w.()]+)?"
 #: Unlike ``_APPLICATION``, this matches no file name, class or port.
 _CERTAIN_APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[A-Za-z_].*|\.[aw]sgi)"
 
 
+class _Invocation(NamedTuple):
+    """What a command runs."""
+
+    option: str = ""  #: ``-c`` or ``-m``, if either is used
+    target: str = ""  #: a path or a module; empty for ``-c``, standard input and the prompt
+    arguments: Sequence[str] = ()
+    flags: str = ""  #: the letters of the interpreter's options that take no value
+
+    @property
+    def program(self) -> str:
+        """The name of the package, or that of the file without ``.py``."""
+        if self.option == "-m":
+            return self.target.partition(".")[0]
+        return os.path.basename(self.target).removesuffix(".py")
+
+    @property
+    def script(self) -> str:
+        """The path of the ``.py`` file, or an empty string."""
+        return self.target if not self.option and self.target.endswith(".py") else ""
+
+
 def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
     """Return the name of the program that ``command`` starts in the working directory ``folder``."""
     # A server may have replaced its arguments with a title, such as "gunicorn: master [shop.wsgi]".
     words = unwrap(re.split(r"[\s\[\]()]+", command[0]) if len(command) == 1 else command)
-    names = [os.path.basename(word).removesuffix(":") for word in words]
-    if not _CELERY.isdisjoint(names):
-        found = _celery_application(words)
-    elif not _SERVERS.isdisjoint(names):
-        found = _served_package(words[min(at for at, name in enumerate(names) if name in _SERVERS) + 1 :])
-    else:
-        script = _script(words[1:] if is_python(words) else words)
-        found = os.path.basename(script).removesuffix(".py")
-        if script.endswith(".py"):
-            folder = os.path.dirname(os.path.join(folder, script))
-    return os.path.basename(os.path.normpath(folder)) or "python" if found in _GENERIC_NAMES else found
+    if (name := _application(words, _APPLICATION, folder)) is None:
+        invocation = _parse(words)
+        name, folder = invocation.program, os.path.dirname(os.path.join(folder, invocation.script))
+    return os.path.basename(os.path.normpath(folder)) or "python" if name in _GENERIC_NAMES else name
 
 
 def run_name(command: Sequence[str]) -> str:
     """Return the name of a run of the interpreter's command line, such as ``job.py`` or ``manage.py migrate``.
 
-    It is empty for a server, a worker or a prompt. Arguments may be users' data, so they are left out.
+    It is empty for a server, a worker or a prompt.
     """
-    if not (script := _script(command[1:]) if is_python(command) else ""):
-        return "python -c" if is_python(command) and "-c" in command else ""
-    at = next(at for at, word in enumerate(command) if at and word.startswith(script))
-    program, argument = os.path.basename(script).removesuffix(".py"), "".join(command[at + 1 : at + 2])
-    name = command[at] if command[at - 1] == "-m" else os.path.basename(script)
-    if program in _WITH_COMMANDS and argument.isidentifier():
-        return "" if argument in _RESIDENT_COMMANDS else f"{name} {argument}"
-    return "" if program in _RESIDENT_PROGRAMS else name
+    invocation = _parse(command) if is_python(command) else _Invocation()
+    if invocation.option == "-c":
+        return "python -c"
+    if not invocation.target:
+        return "python -" if invocation.arguments else ""
+    name, subcommand = os.path.basename(invocation.target), "".join(invocation.arguments[:1])
+    if invocation.program in _WITH_COMMANDS and subcommand.isidentifier():
+        return "" if subcommand in _RESIDENT_COMMANDS else f"{name} {subcommand}"
+    return "" if invocation.program in _RESIDENT_PROGRAMS else name
+
+
+def is_server(command: Sequence[str]) -> bool:
+    """Return whether a command is known to serve requests or tasks. ``celery inspect``, for example, does not."""
+    invocation = _parse(command)
+    if invocation.program in _WITH_COMMANDS:
+        return not _SERVER_COMMANDS.isdisjoint(invocation.arguments[:1])
+    if invocation.program in ("celery", "rq", "taskiq"):
+        return "worker" in invocation.arguments
+    return invocation.program in _SERVERS | _QUEUE_WORKERS
 
 
 def application_package(command: Sequence[str]) -> str:
@@ -82,21 +114,17 @@ def application_package(command: Sequence[str]) -> str:
 
     Other commands do not show it: ``python -m shop`` looks like ``python -m flask``.
     """
-    names = list(map(os.path.basename, command))
-    if not _CELERY.isdisjoint(names):
-        found = _celery_application(command)
-    else:
-        words = command[min((at for at, name in enumerate(names) if name in _SERVERS), default=len(names)) :]
-        arguments = (word for before, word in pairwise(words) if before not in _SERVER_OPTIONS)
-        found = next((match[1] for word in arguments if (match := re.fullmatch(_CERTAIN_APPLICATION, word))), "")
-    return "" if found in ("celery", "django") else found
+    package = _application(command, _CERTAIN_APPLICATION, os.curdir) or ""
+    return "" if package in ("celery", "django") else package
 
 
 def folder_name(command: Sequence[str], folder: str) -> str:
     """Return the name under ``PHLARE_AGENT_NAMING=folder``: that of a Python script, or else that of the folder."""
-    scripts = [word for word in command[1:] if word.endswith(".py")]
+    script = _parse(["python", *command[1:]]).script
+    paths = {word: os.path.normpath(os.path.join(folder, word)) for word in command[1:] if word.endswith(".py")}
+    scripts = [path for word, path in paths.items() if word == script or os.path.isfile(path)]
     if scripts and os.path.basename(command[0]).startswith("python"):
-        folder, script = os.path.split(os.path.normpath(os.path.join(folder, scripts[0])))
+        folder, script = os.path.split(scripts[0])
         if (name := script.removesuffix(".py")) not in _GENERIC_SCRIPTS:
             return name
     return os.path.basename(folder) or "python"
@@ -104,9 +132,8 @@ def folder_name(command: Sequence[str], folder: str) -> str:
 
 def project_folder(command: Sequence[str], folder: str) -> str:
     """Return the folder of the Python script that ``command`` runs, or else the working directory ``folder``."""
-    words = unwrap(command)
-    script = _script(words[1:] if is_python(words) else words)
-    return os.path.dirname(os.path.join(folder, script)) if script.endswith(".py") else folder
+    script = _parse(unwrap(command)).script
+    return os.path.dirname(os.path.join(folder, script)) if script else folder
 
 
 def is_python(command: Sequence[str]) -> bool:
@@ -119,21 +146,7 @@ def isolating_flag(command: Sequence[str], shebang: Sequence[str] = ()) -> str:
 
     Both the command line and the script's shebang line are checked.
     """
-    words = unwrap([*shebang, *command])
-    arguments = iter(words[1:] if is_python(words) else ())
-    for word in arguments:
-        if not word.startswith("-") or word == "-":
-            break
-        flags, option, value = (*re.split("([cmWX])", word, maxsplit=1), "", "")[:3]
-        if word.startswith("--"):
-            continue
-        if found := re.search("[IES]", flags):
-            return f"-{found[0]}"
-        if option in ("c", "m"):
-            break
-        if option and not value:
-            next(arguments, None)
-    return ""
+    return next((f"-{flag}" for flag in _parse(unwrap([*shebang, *command])).flags if flag in "IES"), "")
 
 
 def unwrap(command: Sequence[str]) -> list[str]:
@@ -141,7 +154,7 @@ def unwrap(command: Sequence[str]) -> list[str]:
     words = list(command)
     while words and (wrapper := os.path.basename(words[0])) in _WRAPPERS:
         rest, skip = words[1:], _WRAPPERS[wrapper]
-        while rest and rest[0] != "-m" and (skip or rest[0].startswith("-") or "=" in rest[0]):
+        while rest and rest[0] not in ("-", "-m") and (skip or rest[0].startswith("-") or "=" in rest[0]):
             word = rest.pop(0)
             is_otel_option = wrapper == "opentelemetry-instrument" and re.fullmatch(r"--\w+", word)
             if word in _WRAPPER_OPTIONS or is_otel_option:
@@ -155,30 +168,56 @@ def unwrap(command: Sequence[str]) -> list[str]:
 
 
 def _celery_application(words: Sequence[str]) -> str:
-    for word, following in zip(words, [*words[1:], ""], strict=True):
+    for word, following in pairwise([*words, ""]):
         if word in ("-A", "--app") or word.startswith("--app="):
             return re.split(r"[.:]", word.removeprefix("--app=") if "=" in word else following)[0]
     return "celery"
 
 
-def _served_package(words: Iterable[str]) -> str:
-    """Return the package name from the argument that looks most like an application, such as ``shop.wsgi:app``.
+def _application(words: Sequence[str], pattern: str, folder: str | os.PathLike[str]) -> str | None:
+    """Return the package that a web server or Celery is given, which may be empty. None for other commands."""
+    invocation = _parse(words)
+    names = [name.removesuffix(":") for name in (invocation.program, *map(os.path.basename, invocation.arguments))]
+    position = next((index for index, name in enumerate(names) if name in _SERVERS | _CELERY), None)
+    if position is None:
+        return None
+    arguments = invocation.arguments[position:]
+    is_celery = names[position] in _CELERY
+    package = _celery_application(arguments) if is_celery else _served_package(arguments, pattern, folder)
+    # A launcher may come before the server, but so may a script that has the server's name among its data.
+    may_be_data = position > 0 and (is_python(words) or invocation.script)
+    return None if may_be_data and not _has_module(folder, package) else package
 
-    Both positional arguments and the values of options are considered.
-    """
-    likely = [match for word in words if not word.endswith(".py") and (match := re.fullmatch(_APPLICATION, word))]
-    return max(likely, key=lambda match: (":" in match[0], "." in match[0]))[1] if likely else ""
+
+def _served_package(arguments: Sequence[str], pattern: str, folder: str | os.PathLike[str]) -> str:
+    """Return the package name from the argument that looks most like an application, such as ``shop.wsgi:app``."""
+    ranks: dict[str, tuple[bool, ...]] = {}
+    for previous, word in pairwise(["", *arguments]):
+        match = re.fullmatch(pattern, word)
+        if match is None or word.endswith(".py") or re.fullmatch(_SERVER_OPTIONS, previous):
+            continue
+        is_positional = not previous.startswith("-") or "=" in previous
+        if is_positional or re.fullmatch(_CERTAIN_APPLICATION, word) or _has_module(folder, match[1]):
+            ranks[match[1]] = max(ranks.get(match[1], ()), (is_positional, ":" in word, "." in word))
+    return max(ranks, key=ranks.__getitem__, default="")
 
 
-def _script(words: Sequence[str]) -> str:
-    """Return the script path or the package name that an interpreter command runs, or an empty string if it runs
-    neither.
-    """
-    for at, word in enumerate(words):
-        if word == "-c":
-            break
-        if word == "-m":
-            return "".join(words[at + 1 : at + 2]).partition(".")[0]
-        if not word.startswith("-") and words[at - 1 : at] not in (["-W"], ["-X"]):
-            return word.rstrip("/")
-    return ""
+def _has_module(folder: str | os.PathLike[str], name: str) -> bool:
+    return name.isidentifier() and any(os.path.exists(os.path.join(folder, name + suffix)) for suffix in ("", ".py"))
+
+
+def _parse(command: Sequence[str]) -> _Invocation:
+    """Read a command as Python does. Options may be combined, and joined to their value: ``-uc``, ``-Bmpip``."""
+    words, flags = iter(command[1:] if is_python(command) else command), ""
+    while (word := next(words, "")).startswith("-") and word not in ("-", "--"):
+        if word == "--check-hash-based-pycs":
+            next(words, "")
+        elif not word.startswith("--"):
+            letters, option, value = (*re.split("([cmWX])", word[1:], maxsplit=1), "", "")[:3]
+            flags += letters
+            if option and not value:
+                value = next(words, "")
+            if option in ("c", "m"):
+                return _Invocation(f"-{option}", value if option == "m" else "", list(words), flags)
+    path = next(words, "") if word == "--" else word
+    return _Invocation("", "" if path == "-" else path.rstrip("/"), list(words), flags)

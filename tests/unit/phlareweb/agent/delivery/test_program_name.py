@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -94,3 +95,18 @@ def test_the_application_package_is_never_a_server_or_framework(command: str, pa
 )
 def test_a_run_is_named_after_its_script_and_a_server_has_no_run(command: str, name: str) -> None:
     assert run_name(command.split()) == name
+
+
+def test_no_name_depends_on_arguments_or_on_the_spelling_of_options() -> None:
+    options = ["", "-u", "-X zq", "-Xzq", "-BX zq", "-W zq.py", "-bW -m", "--check-hash-based-pycs never"]
+    programs = {
+        **dict.fromkeys(["-c zq", "-czq", "-uc zq", "-uczq"], ("project", "python -c", "project")),
+        **dict.fromkeys(["-m a.b", "-ma.b", "-um a.b", "-uma.b"], ("a", "a.b", "project")),
+        **dict.fromkeys(["job.py", "-- job.py"], ("job", "job.py", "job")),
+        **dict.fromkeys(["-", "-- -"], ("project", "python -", "project")),
+    }
+    arguments = ["zq", "zq.py", "-m zq", "-c zq", "--password zq", "uvicorn zq:zq", "celery -A zq"]
+    for option, program, argument in product(options, programs, arguments):
+        command = f"python {option} {program} {argument}".split()
+        names = program_name(command, "/project"), run_name(command), folder_name(command, "/project")
+        assert (names, application_package(command)) == (programs[program], ""), command
