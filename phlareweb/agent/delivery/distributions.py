@@ -21,6 +21,8 @@ from phlareweb.agent.schemas import PACKAGES
 REPEAT_SECONDS = 600.0
 _MAX_DISTRIBUTIONS = 1000
 _MAX_RECORD_BYTES = 4 << 20
+_MAX_HASHES = 50
+_HASHED_MODULE = re.compile(r"\n(\w[^,\n]*\.(?:py|so)),sha256=([\w-]+)")
 _METADATA_FOLDER = re.compile(r"([\w.]+)-(\d[\w.+!]*)(?:-py[\d.]+)?\.(?:dist|egg)-info")
 
 
@@ -50,17 +52,53 @@ def find_distributions(modules: Collection[str], folders: Sequence[str]) -> Iter
 
 
 def _providers(modules: set[str], folder: str, installed: Sequence[re.Match[str]]) -> Iterator[Distribution]:
+    by_name: dict[str, list[re.Match[str]]] = {}
+    for match in installed:
+        by_name.setdefault(_normalized(match[1]), []).append(match)
     unmatched = set(modules)
-    by_name = {_normalized(match[1]): match[2] for match in installed}
     for module in modules:
         if (name := _normalized(module)) in by_name and not _is_namespace(f"{folder}/{module}"):
-            unmatched.remove(module)
-            yield Distribution(name, by_name[name], f"{folder}/{module}")
-    for match in installed if unmatched else ():
-        listing = _read_listing(f"{folder}/{match[0]}")
+            version, listing = _installed_version(folder, by_name[name])
+            # A placeholder such as bs4 has the name of a module, but none of its files. Debian removes the listings.
+            if version and (not listing or _package_in(listing, module)):
+                unmatched.remove(module)
+                yield Distribution(name, version, f"{folder}/{module}")
+    for name, candidates in by_name.items() if unmatched else ():
+        version, listing = _installed_version(folder, candidates)
         for module in unmatched:
             if package := _package_in(listing, module):
-                yield Distribution(_normalized(match[1]), match[2], f"{folder}/{package}")
+                yield Distribution(name, version, f"{folder}/{package}")
+
+
+def _installed_version(folder: str, candidates: Sequence[re.Match[str]]) -> tuple[str, str]:
+    """Return the version and the listing of a distribution, or empty strings if they cannot be known.
+
+    ``pip install --target`` and copied layers leave the metadata of earlier versions behind. The installed version is
+    the one whose hashes match the files in which the versions differ.
+    """
+    listings = {match[2]: _read_listing(f"{folder}/{match[0]}") for match in candidates}
+    if len(listings) == 1:
+        return listings.popitem()
+    hashes = {version: set(_HASHED_MODULE.findall(listing)) for version, listing in listings.items()}
+    common = set.intersection(*hashes.values())
+    matching = [
+        version
+        for version, own in hashes.items()
+        if own and all(_file_hash(f"{folder}/{path}") == digest for path, digest in sorted(own - common)[:_MAX_HASHES])
+    ]
+    return (matching[0], listings[matching[0]]) if len(matching) == 1 else ("", "")
+
+
+def _file_hash(path: str) -> str:
+    """Return the hash of a file as ``RECORD`` writes it, or an empty string if it cannot be read."""
+    import base64
+    import hashlib  # slow to import, and rarely needed
+
+    with suppress(OSError):
+        if os.path.isfile(path):
+            with open(path, "rb") as file:
+                return base64.urlsafe_b64encode(hashlib.file_digest(file, "sha256").digest()).decode().rstrip("=")
+    return ""
 
 
 def _read_listing(metadata: str) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import os
 import re
 import sysconfig
 from importlib import metadata
 from pathlib import Path
+
+import pytest
 
 from phlareweb.agent.delivery.distributions import REPEAT_SECONDS, PackageInventories, find_distributions
 from phlareweb.agent.delivery.profiles import ProcessProfile
@@ -43,6 +47,25 @@ def test_each_part_of_a_namespace_has_its_own_distribution(tmp_path: Path) -> No
         ("google-auth", "2.0rc1", f"{tmp_path}/google/auth"),
         ("protobuf", "5.1", f"{tmp_path}/google/protobuf"),
     ]
+
+
+def test_a_placeholder_does_not_provide_the_module_of_its_name(tmp_path: Path) -> None:
+    install(tmp_path, "bs4-0.0.2.dist-info")
+    install(tmp_path, "beautifulsoup4-4.12.dist-info", "bs4/__init__.py")
+
+    assert list(find_distributions(["bs4"], [str(tmp_path)])) == [("beautifulsoup4", "4.12", f"{tmp_path}/bs4")]
+
+
+@pytest.mark.parametrize("name", ["parcel", "python_parcel"])
+@pytest.mark.parametrize(("content", "versions"), [("1.0", ["1.0"]), ("2.0", ["2.0"]), ("edited", [])])
+def test_stale_metadata_is_ignored(tmp_path: Path, name: str, content: str, versions: list[str]) -> None:
+    (tmp_path / "parcel.py").write_text(content)
+    for version in ("1.0", "2.0"):
+        digest = base64.urlsafe_b64encode(hashlib.sha256(version.encode()).digest()).decode().rstrip("=")
+        (folder := tmp_path / f"{name}-{version}.dist-info").mkdir()
+        (folder / "RECORD").write_text(f"parcel.py,sha256={digest},3\n")
+
+    assert [version for _, version, _ in find_distributions(["parcel"], [str(tmp_path)])] == versions
 
 
 def test_a_module_of_the_project_hides_an_installed_one_but_a_script_does_not(tmp_path: Path) -> None:
