@@ -67,6 +67,10 @@ class MemoryCgroup:
     def limit_samples(self) -> Samples:
         """Return the samples of ``MEMORY_LIMIT`` for the lowest limit of the cgroup and its ancestors, if any."""
         limits = [(_number(folder / self._names.limit), folder) for folder in self._folders]
+        # Version 1 also shows the limit of ancestors that a container cannot see. It hides their usage.
+        outermost = self._folders[-1]
+        if self._names is _V1:
+            limits.append((_counters(outermost / "memory.stat").get("hierarchical_memory_limit", 0), outermost))
         limit, folder = min([entry for entry in limits if 0 < entry[0] < _NO_LIMIT], default=(0, None))
         if folder is None:
             return {}

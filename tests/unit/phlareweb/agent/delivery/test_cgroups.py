@@ -57,3 +57,11 @@ def test_a_kill_explains_one_death_and_only_a_recent_one(tmp_path: Path, is_v2: 
     count(7)
     cgroup.poll(2)
     assert not cgroup.claim_kill(60)
+
+
+def test_version_1_shows_the_limit_of_a_hidden_ancestor(tmp_path: Path) -> None:
+    (tmp_path / "memory.limit_in_bytes").write_text("9223372036854771712\n")
+    (tmp_path / "memory.usage_in_bytes").write_text("51200\n")
+    (tmp_path / "memory.stat").write_text("hierarchical_memory_limit 102400\n")
+
+    assert list(MemoryCgroup(CgroupLocation(tmp_path, tmp_path, is_v2=False)).limit_samples().values()) == [[100, 50]]
