@@ -103,7 +103,7 @@ class NativeRecorder(Recorder):
             NO_LABELS.observe(describe_labels)
             describe_templates()
             install_hooks(self._config, self._import_hooks)
-            if self._channel.may_be_run and _native.hook_exit():
+            if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status
         self._watches_asyncio = False
         self._loops.restart(self)

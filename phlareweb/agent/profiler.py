@@ -51,6 +51,7 @@ class ProcessProfiler:
         self.call_site: Callable[[], object] = self._uncounted.call_site
         self._pending: list[Callable[[], None]] = []
         self._locks: dict[int, Any] = {}
+        self._server_errors: dict[int, Stack] = {}  #: by pid
         self._attempted_pid = 0  #: the process in which a start was last attempted
         self._has_started = False
         self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
@@ -124,6 +125,22 @@ class ProcessProfiler:
         self.pause()
         return was_running and self._channel.flush(is_stopped=True)
 
+    def report_pool(self, name: str, workers: int) -> None:
+        """See :meth:`Channel.report_pool`. Starts the profiler, because idle workers count too."""
+        self.ensure_started()
+        if self.is_running:
+            self._channel.report_pool(name, workers)
+
+    def report_timeout(self, pid: int) -> None:
+        """See :meth:`Channel.report_timeout`."""
+        if self.is_running:
+            self._channel.report_timeout(pid)
+
+    def note_server_error(self, error: BaseException) -> None:
+        """Note an exception that a server is about to catch, log and turn into an exit status."""
+        self._channel.server_pid = os.getpid()
+        self._server_errors.setdefault(os.getpid(), _exception_stack(error))
+
     def _exit(self, status: int | None = None) -> None:
         """Send the last samples and, if it can be known, the exit status to the uploader.
 
@@ -132,12 +149,12 @@ class ProcessProfiler:
         with suppress(KeyboardInterrupt):
             send_later = self._recorder.send_exit_status if self._recorder and self.is_running else None
             self._stop_recorder()
-            exception: Stack = ()
+            exception = self._server_errors.get(os.getpid(), ())
             if status is None and (error := _uncaught_exception()) is not None:
                 status = -_signal.SIGINT if isinstance(error, KeyboardInterrupt) else 1
-                exception = tuple([(str(name), str(file), line) for name, file, line in failure_stack(error)])
-            if status is None and send_later is not None and self._channel.may_be_run:
-                self._channel.close_later(send_later)
+                exception = exception or _exception_stack(error)
+            if status is None and send_later is not None:
+                self._channel.close_later(send_later, exception)
             else:
                 self._channel.close(status, exception)
 
@@ -234,6 +251,14 @@ def _precedes_exec(caller: FrameType | None) -> bool:
     while caller is not None and caller.f_globals.get("__name__") == "gevent.os":
         caller = caller.f_back
     return caller is not None and caller.f_globals.get("__name__") in ("subprocess", "gevent.subprocess")
+
+
+def _exception_stack(error: BaseException) -> Stack:
+    """Return the class and the traceback as built-in types. The line of a module's syntax error is in no traceback."""
+    frames = [(str(name), str(file), line) for name, file, line in failure_stack(error)]
+    if isinstance(error, SyntaxError) and str(error.filename).endswith(".py") and type(error.lineno) is int:
+        frames.insert(1, ("<module>", str(error.filename), error.lineno))
+    return tuple(frames)
 
 
 def _uncaught_exception() -> BaseException | None:

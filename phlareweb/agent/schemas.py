@@ -41,6 +41,12 @@ DEATHS = ProfileSchema(
 RUNS = ProfileSchema(
     "runs", (("runs", _COUNT), ("duration", _NS), ("run_cpu", _NS), ("queries", _COUNT), ("peak_memory", _BYTES))
 )
+#: The frame of busy time names the route or task, and that of capacity the number of workers in the process.
+WORKERS = ProfileSchema("workers", (("busy", _NS), ("capacity", _NS)))
+#: The pool of a web server's workers. Other pools run tasks.
+WEB_POOL = "web"
+#: From the first process of a server, for all its processes. The frame is ``serving``, ``idle`` or ``stopped``.
+HEARTBEATS = ProfileSchema("heartbeats", (("heartbeats", _COUNT),))
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), ("errors", _COUNT)))
 CALL_QUEUE = ProfileSchema("call_queue", (("queued", _COUNT), ("wait", _NS)))

@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import Any
 
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.schemas import WEB_POOL
 
 
 def defer_to_workers(profiler: ProcessProfiler) -> bool:
@@ -19,11 +20,17 @@ def defer_to_workers(profiler: ProcessProfiler) -> bool:
     Also installs hooks that profile the workers, in case the process is a master now or becomes one later.
     """
 
+    def start_worker() -> None:
+        profiler.ensure_started()
+        uwsgi = sys.modules["uwsgi"]
+        if uwsgi.worker_id() > 0:  # mules and spoolers are forks too
+            profiler.report_pool(WEB_POOL, uwsgi.cores)
+
     def hook_workers(uwsgi: Any) -> None:
         previous = getattr(uwsgi, "post_fork_hook", None)
 
         def post_fork_hook() -> None:
-            profiler.ensure_started()
+            start_worker()
             if previous is not None:
                 previous()
 
@@ -35,7 +42,7 @@ def defer_to_workers(profiler: ProcessProfiler) -> bool:
         hook_workers(sys.modules["uwsgi"])
 
     # Its `postfork` decorator replaces the hook.
-    profiler.import_hooks.register("uwsgidecorators", lambda module: module.postfork(profiler.ensure_started))
+    profiler.import_hooks.register("uwsgidecorators", lambda module: module.postfork(start_worker))
     if "uwsgi" not in sys.builtin_module_names and "pyuwsgi" not in sys.modules:
         profiler.import_hooks.register("pyuwsgi", on_pyuwsgi)
         return False

@@ -17,7 +17,7 @@ from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
-from phlareweb.agent.delivery.program_name import run_name
+from phlareweb.agent.delivery.program_name import is_server, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 from phlareweb.agent.errors import is_own_error, suppress_own
 
@@ -27,6 +27,7 @@ _SEND_SECONDS = 1.0
 _REPORT_SECONDS = 1.0
 #: Minimum interval between two starts of an uploader.
 _RESPAWN_SECONDS = 5.0
+_TIMEOUT_REPORT_SECONDS = 0.1
 
 # Bound early, so that the program's mocks are not called.
 _open, _read, _close, _getpid = os.open, os.read, os.close, os.getpid
@@ -104,7 +105,9 @@ class Channel:
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         name = run_name(sys.orig_argv)
         self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
-        self._may_be_run = bool(name)
+        #: The forks of a server are servers only once they load the application or join a pool.
+        self.server_pid = self._origin_pid if is_server(sys.orig_argv) else 0
+        self._pools: dict[int, tuple[str, int]] = {}  #: by pid, for the same reason
 
     def open(self, descriptors: Mapping[str, int] | None = None) -> None:
         """Register this process with the uploader, and pass it ``descriptors``. Raises OSError.
@@ -130,6 +133,15 @@ class Channel:
         """
         return self._request(self._message(Request.STOP if is_stopped else Request.FLUSH), protocol.FLUSH_WAIT_SECONDS)
 
+    def report_pool(self, name: str, workers: int) -> None:
+        """Notify the uploader that this process belongs to a pool, and runs at most ``workers`` calls at once."""
+        self.server_pid, self._pools = _getpid(), {_getpid(): (name, workers)}
+        self._request(self._message(Request.NOTHING), 0)
+
+    def report_timeout(self, pid: int) -> None:
+        """Notify the uploader that a worker is about to be ended, and wait until it has read the worker's calls."""
+        self._request(self._message(Request.NOTHING, timed_out_pid=pid), _TIMEOUT_REPORT_SECONDS)
+
     def close(self, status: int | None = None, exception: Stack = ()) -> None:
         """Notify the uploader that this process is exiting. ``Ending`` describes the arguments.
 
@@ -140,18 +152,16 @@ class Channel:
         with suppress(KeyboardInterrupt):
             self._request(self._message(Request.EXIT, exit_status=status, exception=exception), seconds)
 
-    @property
-    def may_be_run(self) -> bool:
-        """Whether this process may be a run, whose exit status is wanted."""
-        return self._may_be_run and _getpid() == self._origin_pid
-
-    def close_later(self, send_exit_status: Callable[[int, int], None]) -> None:
+    def close_later(self, send_exit_status: Callable[[int, int], None], exception: Stack) -> None:
         """Like :meth:`close`, but ``_native.send_exit_status`` completes the message and waits for the upload."""
         with suppress(Exception):
             memory = _read_own_file("smaps_rollup"), _read_own_file("status")
-            message = self._message(Request.EXIT, exit_status=protocol.STATUS_FOLLOWS, last_memory=memory)
+            message = self._message(
+                Request.EXIT, exit_status=protocol.STATUS_FOLLOWS, exception=exception, last_memory=memory
+            )
             connection = self._send(message, {})
-            send_exit_status(connection.detach(), int(1000 * (protocol.EXIT_WAIT_SECONDS + _REPORT_SECONDS)))
+            seconds = protocol.EXIT_WAIT_SECONDS + _REPORT_SECONDS if _getpid() == self._origin_pid else 0
+            send_exit_status(connection.detach(), int(1000 * seconds))
 
     def _request(self, message: ProcessMessage, wait_seconds: float) -> bool:
         """Send a message, and return whether the uploader acknowledged it within ``wait_seconds``."""
@@ -207,6 +217,8 @@ class Channel:
                 10**9 // config.sample_rate_hz, config.stall_ms * 10**6, config.clock is Clock.WALL, config.memory
             ),
             config.packages,
+            is_server=self.server_pid == _getpid(),
+            pool=self._pools.get(_getpid()),
         )._replace(**fields)
 
     def _spawn(self) -> None:

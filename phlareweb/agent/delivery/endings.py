@@ -25,13 +25,16 @@ class Ending(NamedTuple):
     status: int | None = None  #: the exit status, or the negated number of the signal; None if unknown
     is_out_of_memory: bool = False
     is_announced: bool = False  #: the process ran its exit handlers
-    exception: Stack = ()  #: the class and the traceback of an uncaught exception
+    exception: Stack = ()  #: the class and the traceback of the exception that ended it
+    is_timed_out: bool = False  #: its master ended it for exceeding a time limit
 
     @property
     def name(self) -> str:
         """The cause as it is shown."""
         if self.is_out_of_memory:
             return "out of memory"
+        if self.is_timed_out:
+            return "timed out"
         if self.status is None:
             return "unknown"
         return f"exit status {self.status}" if self.status >= 0 else f"signal {_signal_name(-self.status)}"
@@ -41,15 +44,17 @@ class Ending(NamedTuple):
         """Whether the process ended because it was asked to."""
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
 
-    def is_death(self, has_served_calls: bool, running: Sequence[RunningCall]) -> bool:
+    def is_death(self, is_server: bool, running: Sequence[RunningCall]) -> bool:
         """Return whether the end was neither intended nor the ordinary result of a command."""
-        if self.is_out_of_memory:
+        if self.is_out_of_memory or self.is_timed_out:
             return True
+        if self.status is None and self.exception:
+            return is_server
         if self.status is None:  # an idle worker that was stopped looks like one that was killed
             return not self.is_announced and any(STREAM_KIND not in call.labels for call in running)
         if self.status < 0:
             return not self.was_stopped
-        return has_served_calls and self.status not in _ORDERLY_WORKER_STATUSES
+        return is_server and self.status not in _ORDERLY_WORKER_STATUSES
 
     def failure(self, stack: Stack) -> Stack:
         """Return the stack of the failure of a call that was at ``stack``."""

@@ -12,6 +12,21 @@ from phlareweb.agent.delivery.procfs import zombie_status
 #: ``struct pidfd_info`` of Linux 6.15: the mask of valid fields, and the wait status.
 _PIDFD_INFO = struct.Struct("=Q52xi")
 _PIDFD_GET_INFO, _PIDFD_INFO_EXIT = 0xC040FF0B, 1 << 3
+_SYS_PIDFD_OPEN = 434
+
+
+def open_pidfd(pid: int) -> int:
+    """Like ``os.pidfd_open``, which Pythons that were built for old kernels lack, such as conda's. Raises OSError."""
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    try:
+        import ctypes
+    except ImportError as error:
+        raise OSError("pidfd_open is not available") from error
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0)))
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), "pidfd_open failed")
+    return descriptor
 
 
 class ExitWatch:
@@ -20,8 +35,8 @@ class ExitWatch:
     def __init__(self, pid: int, start_time: int | None) -> None:
         self._pid, self._start_time = pid, start_time
         self._pidfd: int | None = None  #: None before Linux 5.3, and if the process is already gone
-        with suppress(OSError, AttributeError):
-            self._pidfd = os.pidfd_open(pid)
+        with suppress(OSError):
+            self._pidfd = open_pidfd(pid)
 
     def status(self) -> int | None:
         """Return the exit status or the negated signal of a process that has ended, or None if that is unknown.

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
+from phlareweb.agent.delivery.exit_watch import open_pidfd
 from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid, with_local_pids
 
 #: Each program that shares an uploader registers one secret. The least recently used are evicted.
@@ -41,8 +42,8 @@ class MessageListener:
 
     def wake_at_exit_of(self, pid: int) -> None:
         """Make :meth:`receive` stop waiting as soon as the given process exits. Does nothing before Linux 5.3."""
-        with suppress(OSError, AttributeError):
-            self._selector.register(os.pidfd_open(pid), selectors.EVENT_READ, pid)
+        with suppress(OSError):
+            self._selector.register(open_pidfd(pid), selectors.EVENT_READ, pid)
 
     def take_exits(self) -> list[int]:
         """Return the processes of :meth:`wake_at_exit_of` that have exited since the last call."""

@@ -29,6 +29,7 @@ from phlareweb.agent.delivery.reporter import Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
 from phlareweb.agent.delivery.upload_queue import UploadQueue
+from phlareweb.agent.delivery.worker_time import worker_profile
 from phlareweb.agent.schemas import SamplesBySchema
 
 #: Half of the server's default limit for one profile.
@@ -75,6 +76,12 @@ class Outbox:
         ]
         if any(profile.schema == schemas.CALLS for profile in profiles):
             process.note_calls()
+        for wall in [profile for profile in profiles if profile.schema == schemas.WALL]:
+            if process.message.pool is not None:
+                profiles.append(worker_profile(*process.message.pool, wall))
+            if process.activity:  # only with wall time, of which a frozen process has none
+                profiles += _profiles(_heartbeat(process.activity), wall.start_ns, wall.end_ns)
+                process.activity = "idle"
         if process.run is not None:
             process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
         window, labels = self._window_for(process, profiles), process.labels
@@ -105,8 +112,9 @@ class Outbox:
             process.measure()
         if ending is None:
             self.close_log(process)
+            self._add_stop(process)
         else:
-            self._add_ending(process, ending)
+            self._add_ending(process, ending._replace(is_timed_out=process.timed_out_calls is not None))
         # A short program has already freed its data, so it reports its peak as memory in use.
         if time.monotonic_ns() - process.first_seen_ns < process.message.destination.upload_seconds * 10**9:
             process.memory = process.memory._replace(anonymous=process.memory.anonymous_peak)
@@ -155,8 +163,12 @@ class Outbox:
         self.close_log(process, failures)
         last = LastStacks() if log is None else log.last_stacks(running)
         events: SamplesBySchema = {}
-        if ending.is_death(process.has_served_calls, calls):
-            events[schemas.DEATHS] = death_samples(ending, calls, last, now_ns)
+        if ending.is_death(process.is_server(now_ns), calls):
+            # A worker that is timed out may unwind its call before it exits.
+            events[schemas.DEATHS] = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
+            process.root.worker_death_ns = now_ns
+        elif not ending.is_death(True, calls):
+            self._add_stop(process)
         if (run := process.run) is not None and run.pid == process.message.pid and run.is_open:
             for child in self._processes:
                 if child.run is run and child.log is not None:
@@ -167,13 +179,19 @@ class Outbox:
                 )
         self._add_stamped(process, _profiles(events, now_ns, now_ns))
 
+    def _add_stop(self, process: ProfiledProcess) -> None:
+        """Report that the heartbeats of a process end on purpose."""
+        if process.activity:
+            now_ns = time.monotonic_ns()
+            self._add_stamped(process, _profiles(_heartbeat("stopped"), now_ns, now_ns))
+
     def _add_snapshots(self, processes: list[ProfiledProcess]) -> None:
         """Add the memory, the running calls and the cgroups of the processes, all with one timestamp per process."""
         reported: set[tuple[MemoryCgroup, str]] = set()
         for process, gauges in sorted(self._processes.snapshots(processes), key=lambda item: item[0].first_seen_ns):
             if not gauges or process.has_called_exec:
                 continue
-            calls = process.reported_calls if process.log is None else list(process.log.running_calls().values())
+            calls = process.running_calls()
             if calls:
                 process.note_calls()
             snapshots = {schemas.RUNNING_CALLS: running_samples(calls, time.monotonic_ns())}
@@ -222,6 +240,10 @@ class Outbox:
 
 def _profiles(samples: SamplesBySchema, start_ns: int, end_ns: int) -> list[ProcessProfile]:
     return [ProcessProfile(schema, start_ns, end_ns, part) for schema, part in samples.items() if part]
+
+
+def _heartbeat(activity: str) -> SamplesBySchema:
+    return {schemas.HEARTBEATS: {(((activity, "", 0),), ()): [1]}}
 
 
 def _peak_bytes(gauges: list[ProcessProfile]) -> int:

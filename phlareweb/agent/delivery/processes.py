@@ -46,6 +46,8 @@ _UNCHANGED_SHARE, _MAX_MEASUREMENT_AGE_NS = 0.01, 60 * 10**9
 _MAX_PORT_SEARCH_NS = 30 * 10**9
 #: The shells and launchers that may be between a process and its profiled ancestor.
 _MAX_UNPROFILED_ANCESTORS = 8
+#: A master that gives up first waits for its other workers, in gunicorn for up to 30 s.
+_MASTER_EXIT_NS = 40 * 10**9
 
 
 @dataclass(slots=True, eq=False)
@@ -59,9 +61,14 @@ class ProfiledProcess:
     exit_watch: ExitWatch
     cgroup: MemoryCgroup | None
     run: Run | None = None  #: its own, or that of an ancestor
-    is_descendant: bool = False  #: of another profiled process
+    ancestor: ProfiledProcess | None = None  #: the outermost that is profiled
     has_served_calls: bool = False
+    #: For a process without an ancestor: the frame of its next heartbeat. Empty until it is known to be a server.
+    activity: str = ""
+    worker_death_ns: int | None = None  #: when one of its descendants last died
+    timed_out_calls: list[RunningCall] | None = None  #: its calls when its master timed it out
     has_called_exec: bool = False
+    is_removed: bool = False
     stack_address: int = 0  #: see ``ProcessState``
     state: ProcessState | None = None  #: as of the table's last check
     measured: tuple[int, ProcessState] | None = None  #: the time and the state of the last measurement
@@ -74,6 +81,20 @@ class ProfiledProcess:
     memory: ResidentMemory = ResidentMemory({}, 0, 0)  # noqa: RUF009
     heap: Gauges = field(default_factory=dict)  #: the latest snapshots of its sampled heap
     snapshot_ns: int = 0  #: the end of its latest gauges
+
+    @property
+    def root(self) -> ProfiledProcess:
+        """The first process of its program, such as a server's master."""
+        return self if self.ancestor is None or self.ancestor.is_removed else self.ancestor
+
+    def is_server(self, now_ns: int) -> bool:
+        """Return whether a failing exit status is a death. A master that gives up after a worker's death adds none."""
+        follows_worker = self.worker_death_ns is not None and now_ns - self.worker_death_ns < _MASTER_EXIT_NS
+        return self.has_served_calls or (self.message.is_server and not follows_worker)
+
+    def running_calls(self) -> list[RunningCall]:
+        """Return the calls that are running, with their latest stacks."""
+        return self.reported_calls if self.log is None else list(self.log.running_calls().values())
 
     def set_rollup(self, descriptor: int | None) -> None:
         """Take ownership of ``descriptor``, and close the previous one."""
@@ -108,7 +129,7 @@ class ProfiledProcess:
 
     def note_calls(self) -> None:
         """Note that the process serves calls, so that its program is no run."""
-        self.has_served_calls = True
+        self.has_served_calls, self.root.activity = True, "serving"
         if self.run is not None:
             self.run.close()
 
@@ -144,8 +165,12 @@ class ProcessTable:
         process = self._by_pid.get(message.pid) or self._add(message, source)
         state = process_state(message.pid)
         process.stack_address, process.has_called_exec = state.stack_address if state else 0, False
-        if message.run is not None and not process.is_descendant:
+        if message.run is not None and process.ancestor is None:
             process.run = Run(message.run[0], message.pid, message.run[1])
+        if message.is_server:
+            process.root.activity = process.root.activity or "idle"
+        if (worker := self._by_pid.get(message.timed_out_pid)) is not None and worker.root is process.root:
+            worker.timed_out_calls = worker.running_calls()
         if service not in process.slots:
             in_use = {other.slots[service] for other in self._by_pid.values() if service in other.slots}
             process.slots[service] = self._slots.acquire(service, in_use)
@@ -161,6 +186,7 @@ class ProcessTable:
         """Remove a process, which frees its number."""
         self._by_pid.pop(process.message.pid).set_rollup(None)
         process.exit_watch.close()
+        process.is_removed = True
         self._expire_measurements()
 
     def running(self) -> list[ProfiledProcess]:
@@ -217,7 +243,7 @@ class ProcessTable:
             message, source, began, time.monotonic_ns(), ExitWatch(pid, began), self._cgroup_of(pid)
         )
         if ancestor is not None:
-            process.run, process.is_descendant = ancestor.run, True
+            process.run, process.ancestor = ancestor.run, ancestor.root
             if process.run and pid == message.origin_pid and message.run is None:  # the ancestor has started a server
                 process.run.close()
         self._expire_measurements()

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-5-"
+ADDRESS_PREFIX = "phlare-uploader-6-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -106,6 +106,10 @@ class ProcessMessage(NamedTuple):
     exception: Stack = ()
     #: With ``STATUS_FOLLOWS``: its ``smaps_rollup`` and ``status`` from before the interpreter frees its objects.
     last_memory: tuple[bytes, bytes] | None = None
+    is_server: bool = False  #: the process is meant to serve calls, although it may not have yet
+    #: The name of the process's worker pool, and how many calls the process can run at once. None if that is unknown.
+    pool: tuple[str, int] | None = None
+    timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

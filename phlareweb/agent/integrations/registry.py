@@ -21,6 +21,7 @@ from phlareweb.agent.integrations import (
     servers,
     starlette,
     templates,
+    workers,
 )
 from phlareweb.agent.integrations.destinations import Destinations
 from phlareweb.agent.integrations.statements import StatementCache
@@ -39,7 +40,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
             if module not in _OPTIONAL_MODULES:
                 profiler.import_hooks.expect(module)
 
-    for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates):
+    for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates, workers):
         register(integration.HOOKS)
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import signal
+from pathlib import Path
 
 import pytest
 
 from phlareweb.agent.delivery.endings import Ending
+from phlareweb.agent.delivery.exit_watch import open_pidfd
 from phlareweb.agent.delivery.running_calls import RunningCall, age_frame
 from phlareweb.agent.schemas import STREAM_KIND
 
@@ -40,3 +43,12 @@ def test_the_exit_status_of_a_command_is_no_death() -> None:
 @pytest.mark.parametrize(("seconds", "name"), [(-1, ">= 0 s"), (0.9, ">= 0 s"), (99.9, ">= 99 s"), (1299, ">= 1200 s")])
 def test_an_age_is_rounded_down(seconds: float, name: str) -> None:
     assert age_frame(int(seconds * 1e9))[0] == name
+
+
+def test_a_process_is_watched_although_python_lacks_pidfd_open(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+
+    descriptor = open_pidfd(os.getpid())
+
+    assert f"Pid:\t{os.getpid()}\n" in Path(f"/proc/self/fdinfo/{descriptor}").read_text()
+    os.close(descriptor)

@@ -1,0 +1,120 @@
+"""Real servers report the number of their workers, crashes at boot, timeouts and orderly stops."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, environment
+from tests.support.cluster.cluster import free_port, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+GUNICORN = "-m gunicorn --no-control-socket -b 127.0.0.1:{port} shop:app"
+UVICORN = "-m uvicorn --port {port} shop:app"
+CELERY = "-m celery -A shop worker --without-mingle --without-gossip"
+SHOP = """
+import signal, sys, time
+def hang(): time.sleep(200)
+def app(environ, start_response):
+    began = time.monotonic()
+    if environ["PATH_INFO"] == "/hang": hang()
+    time.sleep(0.5)
+    start_response("200 OK", [])
+    return [str(time.monotonic() - began).encode()]
+"""
+LIFESPAN = """\
+async def app(scope, receive, send):
+    try: {}["DATABASE_URL"]
+    except KeyError: await send({"type": "lifespan.startup.failed"}); raise
+"""
+TASKS = """
+import celery, celery.signals, time
+app = celery.Celery(broker="memory://")
+@app.task(time_limit=4)
+def hang(): time.sleep(30)
+celery.signals.worker_ready.connect(lambda **_: hang.delay(), weak=False)
+"""
+
+
+@contextmanager
+def serving(receiver: ProfileReceiver, folder: Path, arguments: str, source: str) -> Iterator[int]:
+    (folder / "shop.py").write_text(source)
+    port = free_port()
+    command = [*receiver.phlare_run(), sys.executable, *arguments.format(port=port).split()]
+    with subprocess.Popen(command, cwd=folder, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
+        try:
+            yield port
+        finally:
+            server.terminate()
+
+
+def deaths(receiver: ProfileReceiver) -> list[tuple[str, ...]]:
+    return [sample.functions[:2] for sample in receiver.select("deaths") if sample.value]
+
+
+def workers(receiver: ProfileReceiver, pool: str) -> int:
+    samples = receiver.select("capacity", worker_pool=pool)
+    return sum({sample.labels["process"]: int(sample.functions[0]) for sample in samples if sample.value}.values())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "source", "ending", "exception"),
+    [
+        (GUNICORN, "\nimport missing_helpers", "exit status 3", "ModuleNotFoundError"),
+        (f"{GUNICORN} --preload", "\nraise RuntimeError", "exit status 1", "RuntimeError"),
+        (UVICORN, "\ndef broken(:", "exit status 1", "SyntaxError"),
+        (UVICORN, LIFESPAN, "exit status 3", "KeyError"),
+        (CELERY, "\n{}['BROKER']", "exit status 2", "KeyError"),
+    ],
+    ids=["gunicorn", "preload", "uvicorn", "lifespan", "celery"],
+)
+def test_a_crash_at_boot_is_one_death_with_its_exception_and_line(
+    receiver: ProfileReceiver, tmp_path: Path, arguments: str, source: str, ending: str, exception: str
+) -> None:
+    (tmp_path / "shop.py").write_text(source)
+    command = [*receiver.phlare_run(), sys.executable, *arguments.format(port=free_port()).split()]
+
+    subprocess.run(command, cwd=tmp_path, env=environment(), timeout=200)
+    wait_for(lambda: deaths(receiver), 60, "the death arrives")
+
+    assert deaths(receiver) == [(ending, exception)]
+    assert [sample.lines[2] for sample in receiver.select("deaths") if sample.value] == [2]
+    assert receiver.total("heartbeats", "stopped") == 0
+
+
+def test_busy_time_is_the_time_in_requests_and_a_stop_is_no_death(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    with serving(receiver, tmp_path, f"{GUNICORN} --workers 2 --threads 3", SHOP) as port:
+        wait_for(lambda: workers(receiver, "web") == 6, 120, "the idle workers are counted")
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60) as response:
+            seconds = float(response.read())
+        wait_for(lambda: receiver.total("heartbeats", "serving"), 60, "the master reports the request")
+    wait_for(lambda: receiver.total("heartbeats", "stopped") == 1, 60, "the stop arrives")
+
+    assert seconds * 1e9 <= receiver.total("busy") == receiver.total("duration", __name__="calls")
+    assert deaths(receiver) == []
+
+
+def test_a_worker_that_gunicorn_times_out_is_a_death_in_its_call(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    with serving(receiver, tmp_path, f"{GUNICORN} --timeout 10", SHOP) as port:
+        wait_for(lambda: workers(receiver, "web") == 1, 120, "the worker runs")
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            client.sendall(b"GET /hang HTTP/1.0\r\n\r\n")
+            wait_for(lambda: deaths(receiver), 60, "the death arrives")
+
+    assert (deaths(receiver), receiver.total("failures")) == ([("timed out", "hang")], 1)
+
+
+def test_a_task_beyond_its_hard_time_limit_is_a_death(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    with serving(receiver, tmp_path, f"{CELERY} --concurrency 2", TASKS):
+        wait_for(lambda: deaths(receiver), 200, "the death arrives")
+
+        assert (deaths(receiver), workers(receiver, "queue celery")) == ([("timed out", "hang")], 2)
+        assert receiver.total("busy", "hang") > 2e9
