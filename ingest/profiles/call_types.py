@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import DEATHS, RUNNING_CALLS, RUNS
+from ingest.profiles.process_state import DEATHS, HEARTBEATS, RUNNING_CALLS, RUNS, WORKER_BUSY
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
@@ -66,6 +66,8 @@ MAIN_COUNTS: Final = (
     RUNNING_CALLS,
     DEATHS,
     RUNS,
+    WORKER_BUSY,
+    HEARTBEATS,
     THREAD_STATES,
     PACKAGES,
 )

@@ -34,9 +34,20 @@ RUN_CPU: Final = ProfileType("runs", "run_cpu", "nanoseconds", "", "")
 RUN_QUERIES: Final = ProfileType("runs", "queries", "count", "", "")
 RUN_PEAK: Final = ProfileType("runs", "peak_memory", "bytes", "", "")
 
+#: The leaf frame of busy time names the route or task, and that of capacity the number of workers in the process.
+WORKER_BUSY: Final = ProfileType("workers", "busy", "nanoseconds", "", "")
+WORKER_CAPACITY: Final = ProfileType("workers", "capacity", "nanoseconds", "", "")
+LABEL_WORKER_POOL: Final = "worker_pool"
+WEB_POOL: Final = "web"
+#: The first process of a server sends these with every upload, and one more if it is stopped in order.
+HEARTBEATS: Final = ProfileType("heartbeats", "heartbeats", "count", "", "")
+SERVING: Final = "serving"
+STOPPED: Final = "stopped"
+
 #: The leaf frame of a call that failed because its process ended is this prefix and the ending.
 ENDED_PREFIX: Final = "process ended: "
 OUT_OF_MEMORY: Final = "out of memory"
+TIMED_OUT: Final = "timed out"
 _ORDERLY_ENDINGS: Final = frozenset(
     {"exit status 0", "signal SIGHUP", "signal SIGINT", "signal SIGQUIT", "signal SIGTERM"}
 )

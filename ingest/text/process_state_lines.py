@@ -34,7 +34,8 @@ def death_lines(document: _Document) -> Iterator[str]:
     yield f"{counted(document['count'], 'death')}{_latest(document['count'], document['deaths'])}."
     for death in document["deaths"]:
         process = " ".join(filter(None, (death["service"], death["process"]["title"])))
-        yield f"{_time(death['time_ms'])} {process}: {death['cause']}"
+        cause = ", ".join(filter(None, (death["cause"], death.get("exception"))))  # older servers send none
+        yield f"{_time(death['time_ms'])} {process}: {cause}"
         yield f"  last {_position(death['stack'])}"
         yield from _frames(death["stack"])
         yield f"  {counted(death['running_calls'], 'running call')}"

@@ -31,6 +31,8 @@ from ingest.wiring.findings import dismiss, get_findings, take_back
 _NAMES: Final = {
     FindingKind.SERVER: "server",
     FindingKind.ALERT: "alert",
+    FindingKind.DOWN: "crashing",
+    FindingKind.SATURATED: "saturated",
     FindingKind.STUCK: "stuck",
     FindingKind.LIMIT: "limit",
     FindingKind.DEATH: "died",
@@ -121,7 +123,9 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
             return path
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
-    kind = "failing" if one.is_failing else _NAMES[one.kind]
+    kind = _NAMES[one.kind]
+    if one.is_failing:
+        kind = "down" if one.kind is FindingKind.DOWN else "failing"
     since = as_datetime(one.since_ms)
     return {
         "id": one.id,

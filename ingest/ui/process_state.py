@@ -1,25 +1,28 @@
-"""The panels of running calls and of deaths on the service and endpoint pages."""
+"""The panels of workers, of running calls and of deaths on the service and endpoint pages."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
 from ingest.insights.process_state.deaths import Death, read_death_report, read_deaths, read_last_stack
 from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.insights.process_state.stacks import CodeStack
+from ingest.insights.process_state.workers import WorkerTime, read_worker_time
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.stalls import read_stalls
 from ingest.profiles.call_types import STALL_TIME
 from ingest.profiles.calls import Handler
-from ingest.profiles.process_state import DEATHS, RUNNING_CALLS
+from ingest.profiles.process_state import DEATHS, RUNNING_CALLS, WORKER_CAPACITY
 from ingest.profiles.processes import process_title
 from ingest.text.service_lines import stall_sentences
 from ingest.text.units import elapsed
-from ingest.ui.figures import as_datetime, shown_bytes, shown_duration
+from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_duration_history
 
 _MAX_HANDLERS, _MAX_LINES, _MAX_THREADS = 10, 5, 20
+_MAX_POOLS: Final = 3
 #: The stacks of younger calls are a random sample, which the line table shows better, and are not worth a query.
 _MIN_LOCATED_SECONDS: Final = 1
 _OLD_SECONDS, _SNAPSHOTS_IF_OLD = 10, 3
@@ -36,6 +39,26 @@ def stall_notice(scope: ServiceScope) -> dict[str, str] | None:
     line = f"{site.file}:{site.line}" if site else ""
     address = scope.endpoint(handler, line=line) if handler else scope.explore(scope.now, STALL_TIME)
     return {"amount": amount, "cause": cause, "effect": effect, "address": address}
+
+
+def worker_panel(scope: ServiceScope) -> dict[str, Any]:
+    """Return how busy the busiest pools were, as figures and charts. Empty if the number of workers is unknown."""
+    if WORKER_CAPACITY not in scope.service.types.every or (charts := scope.charts()) is None:
+        return {}
+    grid = charts.grid
+    pools = read_worker_time(scope.page.process_state, replace(scope.whole, start_ms=grid.start_ms), grid.step_ms)
+    # The axis may begin with the baseline.
+    totals = {
+        pool: WorkerTime.total(step for time_ms, step in steps.items() if time_ms >= scope.whole.start_ms)
+        for pool, steps in pools.items()
+    }
+    panel: dict[str, Any] = {"figures": [], "charts": []}
+    for pool in sorted(pools, key=lambda pool: (not pool.is_web, -totals[pool].utilization))[:_MAX_POOLS]:
+        title = "Workers busy" if len(pools) == 1 else f"Workers busy, {pool.name}"
+        values = {(time_ms - grid.start_ms) // grid.step_ms: step.utilization for time_ms, step in pools[pool].items()}
+        panel["figures"].append((title, shown_share(totals[pool].utilization if totals[pool].capacity_ns else None)))
+        panel["charts"].append(charts.chart(title, {"": [values.get(step) for step in range(grid.steps)]}, "share"))
+    return panel
 
 
 def running_panel(scope: ServiceScope, handler: Handler | None = None) -> dict[str, Any]:
@@ -108,7 +131,7 @@ def deaths_tab(scope: ServiceScope) -> dict[str, Any]:
 def _death_row(scope: ServiceScope, death: Death, stack: CodeStack | None = None) -> dict[str, Any]:
     return {
         "at": as_datetime(death.time_ms),
-        "cause": death.cause,
+        "cause": f"{death.cause}, {stack.exception}" if stack and stack.exception else death.cause,
         "process": process_title(death.process),
         "release": dict(death.process).get(scope.page.reader.release_label, ""),
         "handler": death.handler,

@@ -29,7 +29,7 @@ from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.line_table import LineTable
 from ingest.ui.memory_extremes import limit_panel, peak_panel
-from ingest.ui.process_state import deaths_tab, recent_deaths, running_panel, stall_notice
+from ingest.ui.process_state import deaths_tab, recent_deaths, running_panel, stall_notice, worker_panel
 from ingest.ui.releases import releases_tab
 from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names
@@ -89,11 +89,12 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
         return {"endpoints": endpoint_rows(scope, with_verdicts=True)}
-    charts, running = reader.querier.both(
-        lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: running_panel(scope)
+    charts, (running, workers) = reader.querier.both(
+        lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
     context = {
-        "charts": charts,
+        "charts": [*charts, *workers.get("charts", ())],
+        "workers": workers.get("figures"),
         "running": running,
         "stalls": stall_notice(scope),
         "deaths": recent_deaths(scope),

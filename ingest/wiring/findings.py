@@ -23,6 +23,7 @@ from ingest.insights.findings.alerts import alert_subject, charted_quantity, of_
 from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.current import of_inbox, of_server
 from ingest.insights.findings.findings import Dismissal, Finding, Sparkline, Values, worst_first
+from ingest.insights.findings.outages import judge_outages
 from ingest.insights.findings.process_state import judge_process_state
 from ingest.insights.findings.releases import WaitingRelease, waiting_releases
 from ingest.insights.findings.watch import FindingsState, FindingsWatch
@@ -33,11 +34,12 @@ from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import QueryRejectedError, UnavailableError, whole
 from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
-from ingest.wiring.health_status import get_health_watch
+from ingest.wiring.health_status import check_once, get_health_watch
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_comparer, get_duration_history, get_metrics
 from ingest.wiring.once import once
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
+from ring.core.availability import Coverage
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +55,9 @@ _TICKS_PER_ANALYSIS: Final = 4
 _ACTIVE_MS: Final = 3 * 86_400_000
 #: A tenant's first profiles are in a block after at most this long.
 _FIRST_MS: Final = 3 * 3_600_000
+
+#: A service that is running pushes at least this often.
+_PUSH_INTERVAL_MS: Final = 75_000
 
 take_back = finding_records.take_back
 
@@ -85,17 +90,25 @@ def judge() -> None:
 
 
 def _judge_process_state(tenant: str) -> None:
-    """Update the findings that cannot wait: stuck calls and deaths. The queries are short, and yield to no others."""
-    state = finding_records.read_state(tenant)
-    known, now_ms = state.incidents, _now_ms()
-    if not (known or state.may_have_incidents):
+    """Update the findings that cannot wait. The queries are short, and yield to no others."""
+    state, now_ms = finding_records.read_state(tenant), _now_ms()
+    if not (state.incidents or state.outages or state.may_have_incidents):
         return
-    incidents = judge_process_state(
-        ProcessStateReader(processes.get_querier()), get_duration_history(), tenant, known, now_ms
-    )
-    if incidents != known:  # the state is read again, because another worker may have analysed the tenant meanwhile
-        state = finding_records.read_state(tenant)
-        finding_records.write_state(tenant, msgspec.structs.replace(state, incidents=incidents))
+    reader = ProcessStateReader(processes.get_querier())
+    incidents = judge_process_state(reader, get_duration_history(), tenant, state.incidents, now_ms)
+    outages = judge_outages(reader, tenant, state.outages, now_ms, partial(_may_be_delayed, tenant, state.judged_ms))
+    if (incidents, outages) != (state.incidents, state.outages):
+        state = finding_records.read_state(tenant)  # another worker may have analysed the tenant meanwhile
+        finding_records.write_state(tenant, msgspec.structs.replace(state, incidents=incidents, outages=outages))
+
+
+def _may_be_delayed(tenant: str, judged_ms: int, service: str) -> bool:
+    """Return whether this server is or just was unavailable, or the service pushes old or rejected profiles."""
+    recent_ms = _now_ms() - _PUSH_INTERVAL_MS
+    pushes = (row.document for row in get_inbox().rows(tenant))
+    if any(push["service_name"] == service and push["at_ms"] > recent_ms for push in pushes):
+        return True
+    return judged_ms < recent_ms - _pause_ms() / 2 or check_once().pushes is not Coverage.ALL
 
 
 def _pause_ms() -> int:

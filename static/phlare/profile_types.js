@@ -20,7 +20,7 @@ const TITLES = new Map(Object.entries({
   'process_deaths:deaths': 'Process deaths',
 }));
 /** Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums mean nothing. */
-const INTERNAL = /^(calls|call_(?!failures)\w+|running_calls|runs|memory_limit|process_deaths(?!:deaths:)):/;
+const INTERNAL = /^(calls|call_(?!failures)\w+|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
 
 /** The plain name of a profile type, or its name, sample type and unit if it is not a well-known one. */
 export function typeTitle(id) {

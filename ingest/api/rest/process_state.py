@@ -124,7 +124,10 @@ class DeathResponse(serializers.Serializer):
     time_ms = serializers.IntegerField()
     service = serializers.CharField()
     process = TitledLabelsResponse()
-    cause = serializers.CharField(help_text="Such as `out of memory`, `signal SIGSEGV`, `exit status 3` or `unknown`.")
+    cause = serializers.CharField(
+        help_text="Such as `out of memory`, `signal SIGSEGV`, `exit status 3`, `timed out` or `unknown`."
+    )
+    exception = serializers.CharField(allow_blank=True, help_text="The class of the exception that ended the process.")
     handler = TitledLabelsResponse(allow_null=True, help_text="The route or task that `stack` belongs to.")
     stack = CodeStackResponse(help_text="Of the thread that crashed, the oldest running call or the main thread.")
     threads = LastThreadsResponse(many=True)

@@ -43,7 +43,11 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
     host = host_of(death.process)
     cause = "cause unknown" if death.cause == "unknown" else death.cause
     sentences = [f"A process of {death.service}{f' on {host}' if host else ''} died ({cause})."]
-    if line := read_last_stack(reader, sel, death).title:
+    stack = read_last_stack(reader, sel, death)
+    if (line := stack.title) and stack.exception:
+        line = f"{stack.exception} in {line}"
+        sentences.append(f"It raised {line}.")
+    elif line:
         sentences.append(f"It was last in {line}{f', serving {death.handler.title}' if death.handler else ''}.")
     if death.cause == OUT_OF_MEMORY:
         for site, size in read_last_memory(reader, sel, death).lines[:1]:
@@ -64,4 +68,5 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),
         since_ms=death.time_ms,
         size=len(deaths),
+        handlers=(death.handler,) if death.handler else (),
     )

@@ -23,6 +23,8 @@ class FindingKind(StrEnum):
 
     SERVER = "server"  #: the server is unhealthy
     ALERT = "alert"  #: an alert is firing
+    DOWN = "down"  #: a service keeps crashing, or has stopped serving
+    SATURATED = "saturated"  #: all workers of a pool are busy
     STUCK = "stuck"  #: calls run far longer than usual
     LIMIT = "limit"  #: a cgroup will soon reach its memory limit
     DEATH = "death"  #: a process crashed or was killed
@@ -105,7 +107,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     title: str = ""
     change: str = ""  #: the figure before and after
     cause: str = ""
-    is_failing: bool = False  #: for a release: calls fail more often
+    is_failing: bool = False  #: for a release: calls fail more often; for a service that is down: it serves none
+    handlers: tuple[Handler, ...] = ()  #: those that are stuck, occupy the workers, or were served at a death
     evidence: tuple[Evidence, ...] = ()  #: one entry per route or task that the finding covers, the worst first
 
     @property

@@ -15,7 +15,7 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.time_units import MS_PER_SECOND
 
 #: The profiles of one upload go to different ingesters, so the newest upload may be incomplete.
-_SETTLED_MS: Final = 3 * MS_PER_SECOND
+SETTLED_MS: Final = 3 * MS_PER_SECOND
 
 
 def judge_process_state(
@@ -27,6 +27,6 @@ def judge_process_state(
     since_ms = {finding.id: finding.since_ms for finding in known}
     stuck = (
         msgspec.structs.replace(finding, since_ms=min(finding.since_ms, since_ms.get(finding.id, now_ms)))
-        for finding in judge_stuck_calls(reader, history, tenant, now_ms - _SETTLED_MS)
+        for finding in judge_stuck_calls(reader, history, tenant, now_ms - SETTLED_MS)
     )
-    return (*stuck, *judge_deaths(reader, tenant, deaths, now_ms - _SETTLED_MS))
+    return (*stuck, *judge_deaths(reader, tenant, deaths, now_ms - SETTLED_MS))

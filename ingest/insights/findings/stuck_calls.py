@@ -71,4 +71,5 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
         more=(Link("All running calls", service_page(first.service, from_ms)),),
         since_ms=first.since_ms,
         size=count,
+        handlers=tuple(calls.handler for calls in handlers),
     )

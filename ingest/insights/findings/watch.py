@@ -65,6 +65,7 @@ class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
     rollbacks: tuple[Finding, ...] = ()  #: separate for the same reason
     limits: tuple[Finding, ...] = ()  #: likewise
     incidents: tuple[Finding, ...] = ()  #: stuck calls and deaths, which are checked at every tick
+    outages: tuple[Finding, ...] = ()  #: services that are down or saturated; likewise, but unknown to 0.10
     may_have_incidents: bool = False  #: a service uses the profiler that reports them; otherwise that check is skipped
     releases: dict[str, ReleaseAssessment] = {}
     rises: dict[str, tuple[Rise, ...]] = {}  #: by service
@@ -94,7 +95,7 @@ class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
         """All current findings."""
         releases = [finding for one in self.releases.values() for finding in one.findings]
         changes = with_rises(releases, self.rises)
-        return [*self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *changes]
+        return [*self.outages, *self.incidents, *self.limits, *self.hourly, *self.stalls, *self.rollbacks, *changes]
 
     @property
     def failed(self) -> dict[str, list[str]]:

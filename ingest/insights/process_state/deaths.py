@@ -39,7 +39,7 @@ class Death:
 
     time_ms: int
     process: Labels
-    cause: str  #: ``out of memory``, ``signal SIGSEGV``, ``exit status 3`` or ``unknown``
+    cause: str  #: ``out of memory``, ``signal SIGSEGV``, ``exit status 3``, ``timed out`` or ``unknown``
     handler: Handler | None  #: of the thread that crashed, or else of the oldest running call
 
     @property

@@ -72,6 +72,7 @@ def _death(report: DeathReport) -> Document:
         "service": death.service,
         "process": _process(death.process),
         "cause": death.cause,
+        "exception": report.stack.exception,
         "handler": death.handler and _handler(death.handler),
         "stack": _stack(report.stack),
         "threads": [{"count": count, "stack": _stack(stack)} for stack, count in report.threads],

@@ -79,6 +79,11 @@ class ProcessStateReader:
         return counted_stacks(self.profile(sel, kind))
 
 
+def of_service(sel: Selection, service: str, *more: Matcher) -> Selection:
+    """Replace the matchers of a selection by that of a service, and ``more``."""
+    return replace(sel, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service), *more))
+
+
 def upload_at(sel: Selection, labels: Labels, time_ms: int, more: Iterable[Matcher] = ()) -> Selection:
     """Narrow a selection to what one process sent with one timestamp."""
     matchers = (*sel.matchers, *(Matcher(name, "=", value) for name, value in labels), *more)

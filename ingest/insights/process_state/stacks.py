@@ -25,6 +25,13 @@ class CodeStack:
     text: str = ""  #: the source text of that line, if it was sent
 
     @property
+    def exception(self) -> str:
+        """For the stack of a death: the class of the exception that caused it, or an empty string."""
+        return next(
+            (frame.function for frame in self.frames[:1] if not frame.file and frame.function.isidentifier()), ""
+        )
+
+    @property
     def title(self) -> str:
         """The line, as in ``pay (views.py:12)``, or an empty string."""
         return f"{self.site.function} ({self.site.position})" if self.site.position else self.site.function

@@ -1,4 +1,4 @@
-"""The definition of a stuck call, which findings, pages and the metric ``profile_stuck_calls`` share."""
+"""The definitions of a stuck call, of a service that is down, and of saturated workers."""
 
 from __future__ import annotations
 
@@ -18,3 +18,17 @@ USUAL_QUANTILE: Final = 0.99
 #: The history covers the previous run of a weekly job. Its periods are days, and are shorter in the last two hours.
 HISTORY_DAYS: Final = 8
 RECENT_PERIOD_MINUTES: Final = 10
+
+#: Silence or saturation is an outage after this time. With one upload per minute, the newest profile of a healthy
+#: service began up to two minutes ago.
+OUTAGE_SECONDS: Final = 130
+#: A service was busy if it had calls in each of this many minutes.
+BUSY_MINUTES: Final = 3
+#: At this rate, two minutes without a request have a probability of one in nine million.
+STEADY_REQUESTS_PER_MINUTE: Final = 8
+#: A crash loop is this many deaths of one process, at most this far apart. Kubernetes waits up to five minutes.
+LOOP_CRASHES: Final = 3
+MAX_RESTART_SECONDS: Final = 360
+#: Workers are saturated from the first fraction of their time in calls, until it falls below the second.
+SATURATED_UTILIZATION: Final = 0.9
+RELIEVED_UTILIZATION: Final = 0.75

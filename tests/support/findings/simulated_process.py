@@ -148,6 +148,15 @@ class SimulatedProcess:
                 call.labels,
             )
 
+    def deliver(self, tenant: Tenant) -> None:
+        """Add all profiles to a tenant."""
+        for (kind, time_ms), samples in self.profiles.items():
+            by_labels: dict[Labels, dict[tuple[Location, ...], float]] = defaultdict(dict)
+            for (stack, labels), value in samples.items():
+                by_labels[labels][tuple(Location((frame,)) for frame in stack)] = value
+            for labels, stacks in by_labels.items():
+                tenant.add(kind, (NOW_MS - time_ms) / 60_000, stacks, self.interval, **dict(self.labels + labels))
+
     def pushes(self) -> Iterator[tuple[Labels, bytes]]:
         """Yield the series labels and the pprof message of each profile."""
         for (kind, time_ms), samples in self.profiles.items():
@@ -161,10 +170,5 @@ def tenant_of(*processes: SimulatedProcess) -> Tenant:
     """Return a tenant that has received the uploads of some processes."""
     tenant = Tenant()
     for process in processes:
-        for (kind, time_ms), samples in process.profiles.items():
-            by_labels: dict[Labels, dict[tuple[Location, ...], float]] = defaultdict(dict)
-            for (stack, labels), value in samples.items():
-                by_labels[labels][tuple(Location((frame,)) for frame in stack)] = value
-            for labels, stacks in by_labels.items():
-                tenant.add(kind, (NOW_MS - time_ms) / 60_000, stacks, process.interval, **dict(process.labels + labels))
+        process.deliver(tenant)
     return tenant

@@ -1,0 +1,166 @@
+"""Findings about services that crash again and again, or have stopped serving."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.findings.findings import Finding, FindingKind, service_page
+from ingest.insights.findings.thresholds import DEATH_HOURS
+from ingest.insights.process_state.availability import (
+    MAX_RESTART_MS,
+    OUTAGE_MS,
+    Crash,
+    Outage,
+    OutageKind,
+    Program,
+    ServiceActivity,
+    find_crash_loop,
+    find_interruption,
+    was_busy,
+)
+from ingest.insights.process_state.reader import ProcessStateReader, of_service, upload_at
+from ingest.insights.process_state.thresholds import LOOP_CRASHES, STEADY_REQUESTS_PER_MINUTE
+from ingest.profiles.call_types import CALLS, FAILURES
+from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_ROUTE
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import DEATHS, ENDED_PREFIX, HEARTBEATS, RESIDENT, SERVING, STOPPED, TIMED_OUT
+from ingest.profiles.stacks.columns import Labels
+from ingest.querier.types import Selection
+from ingest.text.units import counted, shown_ns
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+
+#: Covers the slowest crash loop.
+_LOOK_BACK_MS: Final = LOOP_CRASHES * MAX_RESTART_MS
+_IS_RUN: Final = Matcher(LABEL_CALL_KIND, "=", CallKind.RUN.value)
+_IS_NO_RUN: Final = Matcher(LABEL_CALL_KIND, "!=", CallKind.RUN.value)
+
+
+def judge_down(
+    reader: ProcessStateReader,
+    tenant: str,
+    known: Mapping[str, Finding],
+    may_be_delayed: Callable[[str], bool],
+    now_ms: int,
+) -> Iterator[Finding]:
+    """Yield a finding for each service that is down. ``known`` has the previous findings by subject.
+
+    This takes one query, unless a process has just died or a busy service has just had its last call.
+    """
+    recent = Selection((tenant,), (), None, now_ms - 2 * MAX_RESTART_MS, now_ms)
+    for service in sorted({*known, *_suspects(reader, recent)}):
+        since_ms = known[service].since_ms if service in known else now_ms
+        start_ms = max(since_ms - _LOOK_BACK_MS, now_ms - DEATH_HOURS * MS_PER_HOUR)
+        sel = replace(of_service(recent, service), start_ms=start_ms)
+        activity = _read_activity(reader, sel)
+        if (outage := find_crash_loop(activity, now_ms)) is None:
+            outage = find_interruption(activity, now_ms)
+            if outage is not None and service not in known and may_be_delayed(service):
+                outage = find_interruption(activity, _last_upload_ms(reader, sel))
+        if outage is not None and (outage.kind is not OutageKind.IDLE or _expects_requests(reader, sel, outage)):
+            yield _finding(reader, sel, service, outage, since_ms if service in known else outage.since_ms)
+
+
+def _suspects(reader: ProcessStateReader, sel: Selection) -> Iterator[str]:
+    deaths, heartbeats = reader.rows(sel, (DEATHS, HEARTBEATS), (LABEL_SERVICE_NAME,), MS_PER_MINUTE)
+    yield from (label_value(row.labels, LABEL_SERVICE_NAME) for row in deaths)
+    serving_ms: dict[str, list[int]] = defaultdict(list)
+    for row in heartbeats:
+        if row.leaf == SERVING:
+            serving_ms[label_value(row.labels, LABEL_SERVICE_NAME)].append(row.time_ms)
+    for service, times_ms in serving_ms.items():
+        if sel.end_ms - max(times_ms) > OUTAGE_MS and was_busy(times_ms):
+            yield service
+
+
+def _read_activity(reader: ProcessStateReader, sel: Selection) -> ServiceActivity:
+    names = reader.process_labels(sel)
+    deaths, heartbeats = reader.rows(sel, (DEATHS, HEARTBEATS), names)
+    [failed_runs] = reader.rows(_with(sel, _IS_RUN), (FAILURES,), names)
+    start_ms, [calls] = reader.totals(_with(sel, _IS_NO_RUN), (CALLS,), (), MS_PER_SECOND)
+    by_program: dict[Labels, list[tuple[int, bool]]] = defaultdict(list)
+    for row in heartbeats:
+        by_program[row.labels].append((row.time_ms, row.leaf == STOPPED))
+    # A timeout is the symptom of a slow call, and a script that is killed at each run is not restarted.
+    runs = {(row.time_ms, row.labels) for row in failed_runs}
+    crashes = runs | {(row.time_ms, row.labels) for row in deaths if row.leaf != TIMED_OUT}
+    return ServiceActivity(
+        calls_ms=[start_ms + step * MS_PER_SECOND for step in sorted(set(calls.step.tolist()))],
+        crashes=[Crash(*crash, is_run=crash in runs) for crash in sorted(crashes)],
+        programs=[Program.of(own) for own in by_program.values()],
+    )
+
+
+def _last_upload_ms(reader: ProcessStateReader, sel: Selection) -> int:
+    """Return the time, by the service's own clock, up to which its uploads have arrived."""
+    [rows] = reader.rows(sel, (RESIDENT,), (), MS_PER_SECOND)
+    return max((row.time_ms for row in rows), default=0)
+
+
+def _expects_requests(reader: ProcessStateReader, sel: Selection, outage: Outage) -> bool:
+    """Return whether requests were steady until they ended, and went on for an hour at this time on earlier days."""
+    requests = _with(sel, Matcher(LABEL_ROUTE, "!=", ""))
+
+    def is_steady(start_ms: int, steps: int) -> bool:
+        period = replace(requests, start_ms=start_ms, end_ms=start_ms + steps * OUTAGE_MS - 1)
+        if not reader.querier.reads_all_of(period):
+            return False
+        _, [calls] = reader.totals(period, (CALLS,), (), OUTAGE_MS)
+        per_minute = int(calls.total.sum()) * MS_PER_MINUTE / (steps * OUTAGE_MS)
+        return len(set(calls.step.tolist())) == steps and per_minute >= STEADY_REQUESTS_PER_MINUTE
+
+    hour_steps, week_ms = MS_PER_HOUR // OUTAGE_MS, outage.since_ms - 7 * MS_PER_DAY
+    if not (is_steady(outage.since_ms - 2 * OUTAGE_MS, 2) and is_steady(outage.since_ms - MS_PER_DAY, hour_steps)):
+        return False
+    last_week = replace(sel, start_ms=week_ms, end_ms=week_ms + MS_PER_HOUR)
+    ran_last_week = reader.querier.reads_all_of(last_week) and _last_upload_ms(reader, last_week) > 0
+    return not ran_last_week or is_steady(week_ms, hour_steps)
+
+
+def _with(sel: Selection, matcher: Matcher) -> Selection:
+    return replace(sel, matchers=(*sel.matchers, matcher))
+
+
+def _cause(reader: ProcessStateReader, sel: Selection, crash: Crash) -> str:
+    stacks = reader.stacks(upload_at(sel, crash.process, crash.time_ms), FAILURES if crash.is_run else DEATHS)
+    if not stacks:
+        return ""
+    stack, ending = stacks[0].stack, stacks[0].leaf.removeprefix(ENDED_PREFIX)
+    return " in ".join(filter(None, (stack.exception or ending, stack.title)))
+
+
+def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: Outage, since_ms: int) -> Finding:
+    since, cause = f"{shown_ns(outage.since_ms * NS_PER_MS)} UTC", ""
+    is_down = outage.kind is not OutageKind.CRASH_LOOP
+    path = service_page(service, since_ms - MS_PER_HOUR // 2)
+    if outage.crashes:
+        last = outage.crashes[-1]
+        change, cause = counted(len(outage.crashes), "death"), _cause(reader, sel, last)
+        text = f"{service} {'is down' if is_down else 'keeps crashing'}: {change} since {since}. The last: {cause}."
+        path = service_page(service, since_ms - MS_PER_HOUR // 2, tab="runs" if last.is_run else "deaths")
+    elif outage.kind is OutageKind.VANISHED:
+        change = "stopped without a shutdown"
+        text = (
+            f"{service} has reported no call since {since}, and was not shut down. "
+            "Its processes were killed or are frozen, or cannot reach this server."
+        )
+    else:
+        change = "no requests"
+        text = f"{service} is running, but has finished no request since {since}. It was busy at this time yesterday."
+    return Finding(
+        kind=FindingKind.DOWN,
+        subject=service,
+        service=service,
+        title="Down" if is_down else "Crash loop",
+        change=change,
+        cause=cause,
+        text=text,
+        path=path,
+        since_ms=since_ms,
+        size=2.0 if is_down else 1.0,
+        is_failing=is_down,
+    )

@@ -1,0 +1,99 @@
+"""Findings about worker pools in which every worker is busy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from ingest.insights.findings.findings import Finding, FindingKind, Link, endpoint, service_page
+from ingest.insights.process_state.availability import OUTAGE_MS
+from ingest.insights.process_state.reader import ProcessStateReader, of_service
+from ingest.insights.process_state.stacks import CodeStack
+from ingest.insights.process_state.thresholds import RELIEVED_UTILIZATION, SATURATED_UTILIZATION
+from ingest.insights.process_state.workers import WorkerPool, WorkerTime, read_worker_count, read_worker_time
+from ingest.profiles.call_types import CALLS, WALL_TIME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import LABEL_WORKER_POOL
+from ingest.profiles.stacks.call_sites import NO_SITE, call_sites
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+
+
+def judge_saturation(
+    reader: ProcessStateReader, tenant: str, known: Mapping[str, Finding], now_ms: int
+) -> Iterator[Finding]:
+    """Yield a finding for each saturated pool. ``known`` has the previous findings by subject.
+
+    This takes one query unless a pool is saturated.
+    """
+    recent = Selection((tenant,), (), None, now_ms - OUTAGE_MS + 1, now_ms)
+    for pool, steps in sorted(read_worker_time(reader, recent, OUTAGE_MS).items()):
+        time, previous = WorkerTime.total(steps.values()), known.get("\0".join(pool))
+        if time.utilization < (RELIEVED_UTILIZATION if previous else SATURATED_UTILIZATION):
+            continue
+        sel = of_service(recent, pool.service, Matcher(LABEL_WORKER_POOL, "=", pool.name))
+        if (since_ms := previous.since_ms if previous else _onset_ms(reader, sel, pool)) is None:
+            continue
+        workers = read_worker_count(reader, sel)
+        if previous or pool.is_web or workers > 1 or _has_next_tasks(reader, recent, pool, time):
+            yield _finding(reader, recent, pool, time, workers, since_ms)
+
+
+def _onset_ms(reader: ProcessStateReader, sel: Selection, pool: WorkerPool) -> int | None:
+    """Return when a pool became saturated, or None if it has only just started, or runs batches."""
+
+    def saturated_minutes(start_ms: int, end_ms: int) -> dict[int, bool]:
+        period = replace(sel, start_ms=start_ms, end_ms=end_ms - 1)
+        pools = read_worker_time(reader, period, MS_PER_MINUTE) if reader.querier.reads_all_of(period) else {}
+        return {time_ms: step.utilization >= RELIEVED_UTILIZATION for time_ms, step in pools.get(pool, {}).items()}
+
+    hour = saturated_minutes(sel.start_ms - MS_PER_HOUR, sel.start_ms)
+    relieved_ms = [time_ms for time_ms, is_saturated in hour.items() if not is_saturated]
+    if not relieved_ms:
+        return min(hour, default=None) if pool.is_web else None
+    since_ms = min((time_ms for time_ms in hour if time_ms > max(relieved_ms)), default=sel.start_ms)
+    if pool.is_web:
+        return since_ms
+    for days in (1, 7):  # a scheduled batch; the margin allows for daylight saving time
+        then_ms = since_ms - days * MS_PER_DAY
+        if any(saturated_minutes(then_ms - MS_PER_HOUR, then_ms + MS_PER_HOUR + OUTAGE_MS).values()):
+            return None
+    day = saturated_minutes(since_ms - MS_PER_DAY, since_ms)
+    # Workers need a moment to start, and batch queues pause.
+    spare_minutes = len(day) - sum(day.values())
+    return since_ms if spare_minutes > max(len(day) / 2, OUTAGE_MS / MS_PER_MINUTE) else None
+
+
+def _has_next_tasks(reader: ProcessStateReader, sel: Selection, pool: WorkerPool, time: WorkerTime) -> bool:
+    """Return whether a single worker went from task to task. One long task does not show that others wait."""
+    [rows] = reader.rows(of_service(sel, pool.service), (CALLS,), (), OUTAGE_MS)
+    return sum(row.total for row in rows if row.leaf in time.busy_ns) > 1
+
+
+def _finding(
+    reader: ProcessStateReader, sel: Selection, pool: WorkerPool, time: WorkerTime, workers: int, since_ms: int
+) -> Finding:
+    [(frame, busy_ns)] = time.busy_ns.most_common(1)
+    handler = pool.handler(frame)
+    sites = call_sites(reader.profile(of_service(sel, pool.service, *handler.matchers), WALL_TIME))
+    site = max((site for site in sites if site.file), key=sites.__getitem__, default=NO_SITE)
+    line = CodeStack(site=site).title
+    subject, verb, pronoun = (
+        ("The only worker", "is", "its") if workers == 1 else (f"All {workers} workers", "are", "their")
+    )
+    change = f"{handler.title} holds {100 * time.fraction(busy_ns):.0f} % of {pronoun} time"
+    owner = pool.service if pool.is_web else f"{pool.service} ({pool.name})"
+    from_ms = since_ms - MS_PER_HOUR // 2
+    return Finding(
+        kind=FindingKind.SATURATED,
+        subject="\0".join(pool),
+        service=pool.service,
+        title=f"{subject} busy",
+        change=change,
+        cause=line,
+        text=f"{subject} of {owner} {verb} busy; {change}.{f' Its slowest line is in {line}.' if line else ''}",
+        path=endpoint(pool.service, handler, site, from_ms),
+        more=(Link("Busy workers", service_page(pool.service, from_ms)),),
+        since_ms=since_ms,
+        handlers=(handler,),
+    )

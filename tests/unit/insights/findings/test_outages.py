@@ -1,0 +1,73 @@
+"""A service that is down or saturated is one finding, from three minutes after the onset to the recovery."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+
+from tests.support.findings.outage_scenarios import (
+    BEGIN,
+    DAY,
+    NON_OUTAGES,
+    ONSET,
+    OUTAGES,
+    REPAIR,
+    TICK,
+    SimulatedService,
+)
+from tests.support.querying.memory_sources import NOW_MS
+
+pytestmark = pytest.mark.slow
+
+
+def service(calls_per_minute: float = 10, interval: int = 15) -> SimulatedService:
+    return SimulatedService(np.random.default_rng(1), calls_per_minute, interval)
+
+
+@pytest.mark.parametrize("name", OUTAGES)
+def test_an_outage_is_one_uninterrupted_finding(name: str) -> None:
+    results = OUTAGES[name](service()).findings()
+
+    assert ONSET < min(results) <= ONSET + 180
+    assert REPAIR - TICK <= max(results) < REPAIR + 180 - TICK
+    assert list(results) == list(range(min(results), max(results) + 1, TICK))
+    [(_id, since_ms)] = {(finding.id, finding.since_ms) for findings in results.values() for finding in findings}
+    assert (since_ms - NOW_MS) / 1000 == pytest.approx(ONSET, abs=60)
+
+
+@pytest.mark.parametrize("interval", [15, 60])
+@pytest.mark.parametrize("name", NON_OUTAGES)
+def test_ordinary_operation_is_no_finding(name: str, interval: int) -> None:
+    assert NON_OUTAGES[name](service(interval=interval)).findings() == {}
+
+
+@pytest.mark.parametrize(
+    ("name", "row"),
+    [
+        ("crash loop at boot", ("Down", "6 deaths", "KeyError in configure (views.py:3)")),
+        ("script crashes at boot", ("Down", "6 deaths", "KeyError in configure (views.py:3)")),
+        ("crash loop on one host", ("Crash loop", "25 deaths", "KeyError in configure (views.py:3)")),
+        (
+            "web workers saturated",
+            ("All 4 workers busy", "GET /export holds 85 % of their time", "export (views.py:30)"),
+        ),
+    ],
+)
+def test_a_finding_names_its_cause(name: str, row: tuple[str, str, str]) -> None:
+    results = OUTAGES[name](service()).findings()
+
+    [finding] = results[max(now for now in results if now <= REPAIR)]
+    assert (finding.title, finding.change, finding.cause) == row
+
+
+def test_uploads_that_are_late_are_no_outage() -> None:
+    assert service().serve(BEGIN, ONSET).findings(is_delayed=True) == {}
+
+
+@pytest.mark.parametrize(("load_last_week", "changes"), [(0.2, {"no requests"}), (0, set())])
+def test_a_running_service_without_requests_is_down_if_it_is_usually_busy(load_last_week: float, changes: set) -> None:
+    shop = NON_OUTAGES["first quiet night"](service(calls_per_minute=20))
+    for days, load in ((1, 0.2), (7, load_last_week)):
+        shop.serve(BEGIN - days * DAY, 3600 - days * DAY, load, interval=60)
+
+    assert {findings[0].change for findings in shop.findings().values()} == changes
