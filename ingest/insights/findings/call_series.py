@@ -85,6 +85,8 @@ def count_slow_calls(querier: Querier, sel: Selection, release_label: str, limit
     One slow call of each new process does not count, because a first call imports modules and opens connections.
     """
     longer = replace(sel, profile_type=BUCKET_CALLS, start_ms=sel.start_ms - RELAPSE_MS)
+    if not querier.reads_all_of(longer):
+        return None
     process_labels = sorted({*PROCESS_LABELS, release_label} - {""})
     buckets = whole(querier.totals(longer, RELAPSE_MS, process_labels, by_leaf=True))
     if not buckets.step.any():

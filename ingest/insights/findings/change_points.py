@@ -35,6 +35,7 @@ class ChangePoint(NamedTuple):
     baseline: StepTotals  #: without earlier incidents
     usual: UsualLevel
     since: StepTotals
+    level: float  #: the higher level that is scored against the usual one
     scores: F64  #: of the steps in ``since``
 
     @property
@@ -50,18 +51,23 @@ def find_rise(steps: StepTotals, model: type[UsualLevel], size: RiseSize, patter
     """Return the rise of at least ``size`` that lasts until the end of a series, or None if there is none."""
     if (point := _likeliest_rise(steps, model, size, pattern)) is None:
         return None
-    baseline, usual, since, scores = point
+    baseline, usual, since, level, scores = point
     if len(baseline) < MIN_BASELINE_FRACTION * len(steps):
         # The series only begins with a dip, or the rise is so old that its level is the usual one.
         return find_rise(since, model, size, pattern)
     high = since[scores > 0] if pattern.has_pauses else since
     if baseline.calls.sum() < MIN_BASELINE_CALLS or high.mean < size.above(usual.mean):
         return None
-    high_before = np.mean(usual.scores(baseline, high.mean) >= CLEAR_SCORE)
-    is_unusual = high_before <= (0 if pattern.needs_steady_baseline else MAX_BASELINE_HIGH)
-    scores = _limited(scores, pattern)
-    evidence = scores.sum() - (_largest_burst(since, scores) if pattern.ignores_burst else 0)
-    return point if is_unusual and evidence >= pattern.min_evidence else None
+    if np.mean(usual.scores(baseline, high.mean) >= CLEAR_SCORE) > MAX_BASELINE_HIGH:
+        return None
+    if since.means[-2:].min() < pattern.above_peak * baseline.means.max():
+        return None
+    if pattern.ignores_burst:  # small errors of the baseline add up over the many steps that such a pattern needs
+        scores = _limited(usual.upper_bound(baseline).scores(since, level), pattern)
+        evidence = scores.sum() - _largest_burst(since, scores)
+    else:
+        evidence = _limited(scores, pattern).sum()
+    return point if evidence >= pattern.min_evidence else None
 
 
 def strongest_suffix(scores: F64) -> tuple[int, float]:
@@ -80,13 +86,7 @@ def true_runs(mask: Mask) -> list[slice]:
 
 def may_have_risen(steps: StepTotals, size: RiseSize) -> bool:
     """Return whether one of the last two steps is high. This is cheap, and rules out most series."""
-    return len(steps) > 2 and steps[-2:].means.max() >= size.above(_reference(steps).mean)
-
-
-def _reference(steps: StepTotals) -> StepTotals:
-    """Return a first guess at the baseline: the lower of the first two thirds, as either may have an incident."""
-    third = (len(steps) + 2) // 3
-    return min(steps[:third], steps[third : 2 * third], key=lambda part: part.mean)
+    return len(steps) > 2 and max(steps.means[-2:].tolist()) >= size.above(steps.lowest_quarter.mean)
 
 
 def _likeliest_rise(
@@ -94,17 +94,19 @@ def _likeliest_rise(
 ) -> ChangePoint | None:
     if not may_have_risen(steps, size):
         return None
-    usual, level, point = model.fit(_reference(steps)), 0.0, None
+    usual, point = model.fit(steps.lowest_quarter), None
+    level = size.above(usual.mean)
     for _ in range(_MAX_ITERATIONS):
-        scores = usual.scores(steps, max(level, size.above(usual.mean)))
+        scores = usual.scores(steps, level)
         start, evidence = strongest_suffix(_limited(scores, pattern))
-        if start == 0 or evidence < pattern.min_evidence / 2:
+        if start == 0 or evidence < pattern.min_evidence / (1 if pattern.ignores_burst else 2):
             return None
         if point is not None and len(point.since) == len(steps) - start:
-            return point._replace(scores=scores[start:])
+            break
         baseline, since = _without_incidents(steps[:start], scores[:start]), steps[start:]
         usual, level = model.fit(baseline), min(since.mean, median(since.means[scores[start:] > 0]))
-        point = ChangePoint(baseline, usual, since, usual.scores(since, max(level, size.above(usual.mean))))
+        level = max(level, size.above(usual.mean))
+        point = ChangePoint(baseline, usual, since, level, usual.scores(since, level))
     return point if point is not None and point.scores.max() > 0 else None
 
 

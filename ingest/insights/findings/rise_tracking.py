@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import pairwise
 
 import msgspec
@@ -14,22 +15,25 @@ from msgspec.structs import replace
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
 from ingest.insights.findings.findings import DestinationShare
-from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate
+from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
 from ingest.insights.findings.thresholds import (
     BASELINE_STEPS,
     BURST_MS,
     CLEAR_SCORE,
+    HOURLY,
     INTERMITTENT,
     INTERMITTENT_EPISODES,
     LASTING,
     MAX_INDEPENDENT_CALLS,
     MAX_RISE_CALLS,
     MAX_RISE_MS,
+    MAX_SEVERE_TOLERANCE,
     MIN_BAD_CALLS,
     MIN_BAD_FRACTION,
     MIN_BASELINE_CALLS,
     MIN_RISES,
     MIN_RUN_RISE,
+    QUEUE_SPREADS,
     RELAPSE_MS,
     SEVERE_TIME,
     SUDDEN,
@@ -85,7 +89,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return max(MAX_RISE_MS, MAX_RISE_CALLS * self.interval_ms)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RiseTracker:
     """One check of one series."""
 
@@ -120,8 +124,10 @@ class RiseTracker:
 
     def is_suspect(self) -> bool:
         """Return whether a severe rise seems to begin, so that a few more calls could decide it."""
-        size = RiseSize(self._severe_mean.factor, self._severe_mean.added / 2)
-        steps, pattern = self._extended(self.history, self.recent), SUDDEN._replace(min_evidence=CLEAR_SCORE)
+        if not may_have_risen(self._steps, self._severe_mean._replace(added=self._severe_mean.added / 2)):
+            return False
+        size = RiseSize(self._severe_mean.factor, max(self._severe_mean.added / 2, self._ordinary_wait_ns(self._steps)))
+        steps, pattern = self._steps, SUDDEN._replace(min_evidence=CLEAR_SCORE)
         if (point := find_rise(steps, self._model, size, pattern)) is None:
             return False
         is_fresh = self.now_ms - point.since.period[0] < BURST_MS
@@ -139,6 +145,10 @@ class RiseTracker:
         is_rare_task = self.handler.label == LABEL_TASK and interval_ms > 1.5 * MS_PER_MINUTE
         return self.measure is Measure.DURATION and (self.is_of_runs or is_rare_task)
 
+    @cached_property
+    def _steps(self) -> StepTotals:
+        return self._extended(self.history, self.recent)
+
     def _extended(self, history: StepTotals, recent: StepTotals) -> StepTotals:
         """Return the recent steps, after as many hours as a baseline needs. A small failure rate needs many calls."""
         missing = BASELINE_STEPS - (0 if self.measure is Measure.FAILURES else len(recent))
@@ -148,29 +158,33 @@ class RiseTracker:
 
     def _candidates(self, incidents: Sequence[Period]) -> Iterator[Rise]:
         """Yield the rises that the series shows without its earlier ``incidents``, the most urgent pattern first."""
-        history, recent, size = self.history, self.recent, MIN_RISES[self.measure]
+        history, recent, steps, size = self.history, self.recent, self._steps, MIN_RISES[self.measure]
         if incidents:
-            history, recent = (steps[~steps.overlaps(incidents)] for steps in (history, recent))
-        steps = self._extended(history, recent)
+            history, recent = (part[~part.overlaps(incidents)] for part in (history, recent))
+            steps = self._extended(history, recent)
         if may_have_risen(steps, size):
-            if (rise := self._rise(steps, self._severe_mean, SUDDEN)) and rise.is_severe:
-                yield rise
-            tests = [(MIN_RUN_RISE, UNPRECEDENTED)] if self._is_job(steps.interval_ms) else []
-            tests += [(size, LASTING), (size, INTERMITTENT)]
+            tests = [(self._severe_mean, SUDDEN), (size, LASTING), (size.doubled(), INTERMITTENT)]
+            if self._is_job(steps.interval_ms):
+                tests.insert(1, (MIN_RUN_RISE, UNPRECEDENTED))
             yield from filter(None, (self._rise(steps, *test) for test in tests))
-        if len(history) and recent.calls.sum() >= MAX_INDEPENDENT_CALLS:
-            # A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour.
+        # A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour.
+        if len(history) and len(recent) > MIN_BAD_CALLS and median(recent.means) >= size.above(median(history.means)):
             half = len(recent) // 2
             hours = history + recent[:half].summed() + recent[half:].summed()
-            if rise := self._rise(hours, size._replace(factor=max(size.factor, MIN_RUN_RISE.factor)), UNPRECEDENTED):
+            if rise := self._rise(hours, size._replace(factor=max(size.factor, MIN_RUN_RISE.factor)), HOURLY):
                 yield replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
 
     def _rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
+        size = size._replace(added=max(size.added, self._ordinary_wait_ns(steps)))
         if (point := find_rise(steps, self._model, size, pattern)) is None:
             return None
-        baseline, usual, since, scores = point
+        if pattern.ignores_burst and self._is_warm_up(point):
+            return None
+        baseline, usual, since, _, scores = point
         runs = true_runs(scores > 0) if pattern.has_pauses else point.episodes
         is_severe = self._is_severe(since[runs[-1]], usual)
+        if pattern is SUDDEN and not is_severe:
+            return None
         # A queue may be meant to fill with a daily batch. No other severe trouble is excused by being regular.
         if (not is_severe or self.measure is Measure.QUEUE_TIME) and self._is_daily(point):
             return None
@@ -192,6 +206,22 @@ class RiseTracker:
             is_severe=is_severe,
             is_of_runs=self.is_of_runs,
         )
+
+    def _ordinary_wait_ns(self, steps: StepTotals) -> float:
+        """Return how far a queue's wait grows by chance. One wait causes the next, which the model does not know."""
+        if self.measure is not Measure.QUEUE_TIME:
+            return 0.0
+        means = np.sort((self.history if len(self.history) > 10 else steps.lowest_quarter).means)
+        low, high = means[len(means) // 10], means[-1 - len(means) // 10]
+        return float((MIN_RISES[self.measure].factor - 1) * high + QUEUE_SPREADS * (high - low))
+
+    def _is_warm_up(self, point: ChangePoint) -> bool:
+        """Return whether only the first calls of new processes are slow. With little traffic, they span minutes."""
+        since = point.since
+        if self.measure is not Measure.DURATION or self.is_of_runs or since.calls.sum() > 2 * MAX_INDEPENDENT_CALLS:
+            return False
+        slow_calls = self.count_slow_calls(since.period, (point.usual.mean + since.mean) / 2)
+        return slow_calls is not None and slow_calls < 2 * MIN_BAD_CALLS
 
     def _longest_part(self, baseline: StepTotals) -> Period:
         """Return the longest period of a baseline that no earlier incident interrupts."""
@@ -217,28 +247,34 @@ class RiseTracker:
         return RiseSize(1 + MIN_BAD_FRACTION * (SEVERE_TIME.factor - 1), MIN_BAD_FRACTION * SEVERE_TIME.added)
 
     def _is_severe(self, episode: StepTotals, usual: UsualLevel) -> bool:
-        """Return whether many of the latest calls failed or were far too slow. One outlier can multiply a mean."""
-        is_needed = episode.calls[::-1].cumsum()[::-1] - episode.calls < MAX_INDEPENDENT_CALLS
-        is_needed[-2:] = True
-        steps = episode[is_needed & (episode.ends > self.now_ms - RELAPSE_MS)]
+        """Return whether half of the latest calls may have failed or been far too slow.
+
+        The limits give way by two standard errors, or every other incident right at the limit would be missed.
+        """
+        later_calls = episode.calls[::-1].cumsum()[::-1] - episode.calls
+        steps = episode[(later_calls < MAX_INDEPENDENT_CALLS) & (episode.ends > self.now_ms - RELAPSE_MS)]
         calls = float(steps.calls.sum())
         if calls < MIN_BAD_CALLS or steps.mean < self._severe_mean.above(usual.mean):
             return False
+        # The first step also has calls from before the incident.
+        certain_calls = calls - (steps.calls[0] / 2 if len(steps) == len(episode) else 0)
+        half = max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls, certain_calls / 2 - math.sqrt(certain_calls))
         if self.measure is Measure.FAILURES:
-            return bool(steps.totals.sum() >= MIN_BAD_CALLS)
-        # Two standard errors of tolerance, or half of the incidents at the limit would be missed.
+            return bool(steps.totals.sum() >= half)
         error = math.sqrt(usual.noise * (1 / calls + 1 / MAX_INDEPENDENT_CALLS))
-        limit_ns = SEVERE_TIME.above(usual.mean) / (1 + 2 * error)
+        limit_ns = SEVERE_TIME.above(usual.mean) / (1 + min(2 * error, MAX_SEVERE_TOLERANCE))
+        is_mean_slow = steps.totals.sum() >= limit_ns * certain_calls
         slow_calls = self.count_slow_calls(steps.period, limit_ns) if self.measure is Measure.DURATION else None
         if slow_calls is None:
             slow_calls = float(steps.calls[steps.means >= limit_ns].sum())
-        return slow_calls >= max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls)
+        # Most calls are faster than their mean. But the mean alone proves nothing, as one timeout can multiply it.
+        return bool(slow_calls >= (max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls) if is_mean_slow else half))
 
     # ------------------------------------------------------------------------------------------------------------ end
 
     def _followed(self, rise: Rise) -> Rise:
         """Return a rise with its latest steps, and with its end if it is over."""
-        steps = self._extended(self.history, self.recent)
+        steps = self._steps
         *earlier, (start_ms, _) = rise.episodes or [(rise.since_ms, 0)]
         latest = steps[steps.ends > start_ms]
         if not len(latest):
@@ -273,7 +309,7 @@ class RiseTracker:
         """Return the step from which the series is back at its usual level, or its length."""
         scores = -usual.scores(steps, level)
         # A step that is lower than the incident but still clearly high is no sign of recovery.
-        is_high = usual.scores(steps, min(level, 2 * MIN_RISES[self.measure].above(usual.mean))) >= CLEAR_SCORE
+        is_high = usual.scores(steps, min(level, MIN_RISES[self.measure].doubled().above(usual.mean))) >= CLEAR_SCORE
         scores[is_high] = np.minimum(scores[is_high], -CLEAR_SCORE)
         if self._is_job(rise.interval_ms):
             limit, needed = np.full(len(steps), CLEAR_SCORE), CLEAR_SCORE

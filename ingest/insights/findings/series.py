@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -26,7 +27,7 @@ Mask = NDArray[np.bool_]
 Period = tuple[int, int]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class StepTotals:
     """The steps in which a handler had calls, oldest first. A step is a minute, an hour or one run of a script."""
 
@@ -68,12 +69,12 @@ class StepTotals:
         """The sum of the measure over each step's calls."""
         return self.table[3, :]
 
-    @property
+    @cached_property
     def means(self) -> F64:
         """The mean per call in each step."""
         return self.totals / self.calls
 
-    @property
+    @cached_property
     def mean(self) -> float:
         """The mean of all calls. The series must not be empty."""
         return float(self.totals.sum() / self.calls.sum())
@@ -87,6 +88,14 @@ class StepTotals:
     def interval_ms(self) -> int:
         """The mean time from one call to the next. The series must not be empty."""
         return int((self.ends[-1] - self.starts[0]) / self.calls.sum())
+
+    @cached_property
+    def lowest_quarter(self) -> StepTotals:
+        """A first guess at the baseline: the lowest of the first three quarters, as any may have an incident."""
+        length = max(1, len(self) // 4)
+        calls, totals = self.table[2:, : 3 * length].reshape(2, -1, length).sum(axis=2)
+        first = length * int((totals / calls).argmin())
+        return self[first : first + length]
 
     def overlaps(self, periods: Iterable[Period]) -> Mask:
         """Return which steps overlap any of the periods."""
@@ -120,6 +129,12 @@ class UsualAmount(NamedTuple):
         squares = (means[is_usual] / mean - 1) ** 2 @ weights[is_usual]
         return cls(mean, float(squares + PRIOR_VARIANCE) / max(1, int(is_usual.sum()) - 1))
 
+    def upper_bound(self, baseline: StepTotals) -> UsualAmount:
+        """Return a higher and noisier level, because a baseline of few calls can be low and even by chance."""
+        calls = float(independent_calls(baseline.calls).sum())
+        noise = self.noise + MAX_INDEPENDENT_CALLS / calls
+        return UsualAmount(self.mean * (1 + math.sqrt(noise / calls)), noise)
+
     def scores(self, steps: StepTotals, level: float) -> F64:
         """Return each step's log-likelihood ratio: positive if ``level`` explains it better than the usual level."""
         usual = max(self.mean, level / MAX_SCORED_FACTOR)
@@ -139,6 +154,10 @@ class UsualRate(NamedTuple):
         limit = max(_outlier_limit(steps.means), OUTLIER_SPREADS * steps.mean)
         usual = steps[steps.totals < limit * steps.calls + MIN_BAD_CALLS]
         return cls(usual.mean, math.sqrt(1 + usual.totals.sum()) / float(usual.calls.sum()))
+
+    def upper_bound(self, _: StepTotals) -> UsualRate:
+        """Return the same level, whose scores already allow for its error."""
+        return self
 
     def scores(self, steps: StepTotals, level: float) -> F64:
         """Return each step's log-likelihood ratio: positive if ``level`` explains it better than the usual level."""

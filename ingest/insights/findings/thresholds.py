@@ -18,6 +18,10 @@ class RiseSize(NamedTuple):
         """Return the lowest mean that is such a rise."""
         return max(self.factor * usual, usual + self.added)
 
+    def doubled(self) -> RiseSize:
+        """Return a rise of twice the size."""
+        return RiseSize(2 * self.factor, 2 * self.added)
+
 
 class RisePattern(NamedTuple):
     """The evidence that one shape of rise needs. Scores and their sums are natural logarithms of likelihood ratios."""
@@ -26,7 +30,7 @@ class RisePattern(NamedTuple):
     max_score: float  #: the most that one step counts for a rise
     min_score: float  #: the most that one step counts against it
     ignores_burst: bool = False  #: the highest ``BURST_MS`` do not count
-    needs_steady_baseline: bool = False  #: no step of the baseline may be clearly high
+    above_peak: float = 0.0  #: the last two steps must exceed the baseline's highest by this factor
 
     @property
     def has_pauses(self) -> bool:
@@ -120,24 +124,29 @@ MIN_RISES: Final = {
     Measure.DURATION: RiseSize(factor=1.6, added=20e6),
     Measure.QUEUE_TIME: RiseSize(factor=3.0, added=1e9),
 }
+#: By chance, a queue that is often in use grows to many times the usual spread of its mean waits.
+QUEUE_SPREADS: Final = 20.0
 #: The smallest rise that two runs of a job can show. Its factor also applies to steps of an hour.
 MIN_RUN_RISE: Final = RiseSize(factor=2.0, added=1e9)
 #: A call is bad if it fails, or takes this much longer than usual. A rise is severe if half of the calls are bad. The
-#: observed fraction may be lower: it varies by chance, and the first minute also has calls from before the incident.
+#: observed fraction may be lower if there are few calls, but not below this.
 SEVERE_TIME: Final = RiseSize(factor=10.0, added=1e9)
 MIN_BAD_FRACTION: Final = 0.25
 MIN_BAD_CALLS: Final = 5
+#: However noisy the calls are, the limit of a bad one gives way by at most this fraction.
+MAX_SEVERE_TOLERANCE: Final = 0.4
 
 #: A step with this score is clearly high: twelve times as likely at the higher level as at the usual one.
 CLEAR_SCORE: Final = 2.5
 #: A burst of three minutes touches four steps.
 BURST_MS: Final = 4 * MS_PER_MINUTE
-#: Two steps can show a severe rise, or one far above everything before.
+#: Two steps can show a severe rise. Two hours or two runs must both be clear, and the runs without precedent.
 SUDDEN: Final = RisePattern(min_evidence=11.0, max_score=10.0, min_score=-10.0)
-UNPRECEDENTED: Final = SUDDEN._replace(needs_steady_baseline=True)
+HOURLY: Final = SUDDEN._replace(min_evidence=15.0)
+UNPRECEDENTED: Final = HOURLY._replace(above_peak=MIN_RISES[Measure.DURATION].factor)
 #: Any other rise needs four clearly high steps besides a burst, or more steps that are less clear.
 LASTING: Final = RisePattern(min_evidence=9.0, max_score=CLEAR_SCORE, min_score=-CLEAR_SCORE, ignores_burst=True)
-#: Usual steps count little against trouble that comes and goes, so it needs more evidence.
+#: Usual steps count little against trouble that comes and goes, so it needs more evidence, and twice the size.
 INTERMITTENT: Final = LASTING._replace(min_evidence=20.0, min_score=-0.5)
 
 #: A series with fewer recent steps is extended to this many with earlier hours, from at most this many days.

@@ -14,6 +14,7 @@ from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.hosts import grown_host
 from ingest.insights.findings.rise_findings import rise_findings
 from ingest.insights.findings.rise_tracking import Rise
+from ingest.insights.findings.series import independent_calls
 from tests.support.findings.simulated_calls import (
     DAY,
     DELIVERY_MS,
@@ -50,6 +51,8 @@ def severely_slow(route: SimulatedRoute, during: slice) -> Measure:
 
 
 def backlog(route: SimulatedRoute, during: slice) -> Measure:
+    """A wait of 25 s, where 30 ms are usual."""
+    route.usual_ns *= 30e6 / route.usual_ns.mean()
     route.slowdown[during] = 25e9 / route.usual_ns[during]
     return Measure.QUEUE_TIME
 
@@ -234,34 +237,49 @@ def _queue(rng: np.random.Generator, length: int) -> tuple[SimulatedRoute, Simul
 
 
 def suspicious_checks(series: SimulatedSeries) -> list[int]:
-    """Return the few checks that could find a rise, so that months take minutes. The limits are far below its own."""
+    """Return the few checks that could find a rise, so that months take minutes.
+
+    This is a rough and more lenient version of the test, for all minutes at once. ``--exhaustive`` runs every check.
+    """
     calls, totals = summed(series.calls, MINUTE), summed(series.totals, MINUTE)
     [minutes] = calls.nonzero()
-    index = np.arange(1, len(minutes) + 1)
     calls, totals = calls[minutes], totals[minutes]
+    means, counts = totals / calls, np.arange(1, len(minutes) + 1)
 
     def trailing(line: np.ndarray, length: int) -> np.ndarray:
-        sums = np.append(0, line.cumsum())
-        return sums[index] - sums[np.maximum(0, index - length)]
+        sums = line.cumsum()
+        sums[length:] -= sums[:-length].copy()
+        return sums
+
+    def earlier_mean(line: np.ndarray) -> np.ndarray:
+        return (trailing(line, 70) - trailing(line, 10) + line[:5].mean()) / (1 + np.clip(counts - 10, 0, 60))
 
     if series.measure is Measure.FAILURES:
-        limit = 0.02 + 2 * totals.sum() / calls.sum()
-        is_high, is_sudden = totals / calls > limit, totals / calls > 0.15
-        is_suspect = is_sudden & (trailing(totals, 12) >= 5) & (trailing(is_sudden, 12) >= 2)
-        for length in (10, 30):
-            is_suspect |= (trailing(is_high, length) >= 5) & (
-                trailing(totals, length) > limit * trailing(calls, length)
-            )
+        usual = max(0.002, float(np.median(summed(totals, 60) / summed(calls, 60))))
+        scores = totals * math.log(3 + 0.03 / usual) - calls * (2 * usual + 0.03)
+        is_sudden = (means > 0.15) & (trailing(totals, 12) >= 5) & (trailing(means > 0.1, 12) >= 2)
+    elif series.measure is Measure.QUEUE_TIME:
+        usual = earlier_mean(means)
+        limit = np.where(minutes < 1440, 5 * usual, 10 * means.mean())
+        scores, is_sudden = (
+            np.where(means > limit, 3, -3),
+            (means > np.maximum(limit, 0.3e9)) & (trailing(means > limit / 3, 2) > 1),
+        )
     else:
-        means = totals / calls
-        limited = np.minimum(means, np.quantile(means, 0.97))
-        usual = (trailing(limited, 70) - trailing(limited, 10) + means[0]) / (1 + np.clip(index - 10, 0, 60))
-        is_high = means > 1.4 * usual
-        is_sudden = means > (1.8 * usual if series.handler.label == "task" else np.maximum(3 * usual, usual + 0.3e9))
-        is_suspect = (trailing(is_sudden, 2) > 0) & (trailing(is_high, 3) >= 2)
-        is_suspect |= (trailing(is_high, 10) >= 7) | (trailing(means > 1.8 * usual, 40) >= 12)
-    chosen = minutes[is_suspect & is_high]
-    return (np.union1d(chosen, chosen + 1)[:-1] * MINUTE + series.phase).tolist()
+        typical, weights = np.minimum(means, np.quantile(means, 0.985)), independent_calls(calls)
+        usual = earlier_mean(typical)
+        noise = 0.8 * earlier_mean((typical / usual - 1) ** 2 * weights) + 0.01
+        scores = (means / usual / 2 - math.log(2)) * weights / noise
+        if series.handler.label == "task":
+            is_sudden = (trailing(scores > 2, 2) > 1) | (counts < 12)
+        else:
+            is_slow = means > np.maximum(4 * usual, usual + 0.4e9)
+            is_sudden = (trailing(is_slow, 2) > 0) & (trailing(scores > 1, 3) > 1) & (trailing(calls * is_slow, 8) > 4)
+    sums = np.clip(scores, -2, 2.5).cumsum()
+    is_lasting = (sums - np.minimum.accumulate(sums) > 12) | (trailing(scores > 2, 40) >= 11)
+    chosen = minutes[(is_sudden | is_lasting) & (scores > 0)]
+    checks = np.union1d(chosen, chosen + 1) * MINUTE + series.phase
+    return checks[checks < len(series.calls)].tolist()
 
 
 def quiet_rises(
