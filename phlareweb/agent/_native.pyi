@@ -60,6 +60,20 @@ def flush() -> None:
 def stop() -> None:
     """Flush, delete the timers, end the sampling threads and close the log."""
 
+def expect_spans() -> None:
+    """From now on, look for a sampled span before the budget skips a CPU sample."""
+
+def encode_tables(
+    samples: dict[Any, list[int]],
+    sample_types: tuple[tuple[str, str], ...],
+    period_type: tuple[str, str],
+    system_names: dict[Any, str],
+    is_own_file: Callable[[str], bool] | None,
+    mapping: str,
+    /,
+) -> bytes:
+    """A faster ``delivery.pprof.encode_tables``. It needs no :func:`open`."""
+
 def count_threads() -> int:
     """Return the number of the extension's own threads."""
 

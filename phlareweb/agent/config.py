@@ -56,6 +56,7 @@ class AgentConfig:
     clock: Clock = Clock.CPU
     memory: bool = False
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ
+    is_rate_fixed: bool = False  #: the user has set the rate, even if to its default
     upload_seconds: int = 10
     start: Start = Start.FIRST_USE
     stall_ms: int = DEFAULT_STALL_MS  #: a callback that blocks its event loop this long is a stall
@@ -68,6 +69,11 @@ class AgentConfig:
     #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
     detected_labels: tuple[tuple[str, str], ...] = ()
     is_injected: bool = False  #: ``phlare run`` starts the profiler, as opposed to the program's own code
+
+    @property
+    def has_budget(self) -> bool:
+        """Whether a steady service may take fewer samples."""
+        return not self.is_rate_fixed and self.sample_rate_hz == DEFAULT_SAMPLE_RATE_HZ and self.clock is Clock.CPU
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:
@@ -111,6 +117,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
             minimum=1,
             maximum=MAX_SAMPLE_RATE_HZ,
         ),
+        is_rate_fixed=bool(env.variables.get("PHLARE_AGENT_SAMPLE_RATE", "").strip()),
         upload_seconds=env.env_int("PHLARE_AGENT_UPLOAD_SECONDS", 10, unit="seconds", minimum=1, maximum=300),
         start=Start(env.env_choice("PHLARE_AGENT_START", Start.FIRST_USE, list(Start))),
         stall_ms=env.env_int(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from os import close  # bound early, so that the program's mock is not called
 from typing import Any
 
-from phlareweb.agent import _native
+from phlareweb.agent import _native, spans
 from phlareweb.agent.calls import current_call, failure_stack
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.decoding.events import EventDecoder
@@ -102,6 +102,7 @@ class NativeRecorder(Recorder):
             self._has_hooks = True
             NO_LABELS.observe(describe_labels)
             describe_templates()
+            self._import_hooks.register(spans.MODULE, lambda _module: _native.expect_spans())
             install_hooks(self._config, self._import_hooks)
             if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status

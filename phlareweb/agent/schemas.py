@@ -69,11 +69,15 @@ MEMORY_LIMIT = ProfileSchema(
 #: What the wall samples of calls were waiting for, by their innermost frame.
 THREAD_STATES = ProfileSchema("thread_states", (("state", _NS),))
 PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
+#: The CPU time of the profiler's threads, of the uploader and of the program, for all workers of a service.
+PROFILER_COST = ProfileSchema("profiler_cost", (("used", _NS),))
 #: Never uploaded: the uploader makes ``PACKAGES`` of it.
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
+#: The route of a request that no known framework has routed.
+NO_ROUTE = ("route", "[no route]")
 STREAM_KIND, RUN_KIND = ("call_kind", "stream"), ("call_kind", "run")
 
 #: These separate a stack from the one that started it, see ``stack_links.py``.

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 
 from phlareweb.agent import schemas
 from phlareweb.agent.decoding import events
 from phlareweb.agent.decoding.attribution import CallerFinder, CpuAttribution, PossibleCaller
+from phlareweb.agent.decoding.budget import NO_HANDLER, HandlerPlan, SamplingPlan, StackBudget
 from phlareweb.agent.decoding.call_ledger import CallLedger, CallName
 from phlareweb.agent.decoding.events import (
     CALL_ID,
@@ -23,12 +24,14 @@ from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.decoding.latest_stacks import LatestStacks
 from phlareweb.agent.decoding.ring import CallSlot
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
+from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.decoding.stalls import StallDetector
+from phlareweb.agent.decoding.symbols import HashedStack
 from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
-from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.queries import operation_samples
@@ -45,12 +48,16 @@ _INTERLEAVED_WITH = {events.CALLER: events.NATIVE, events.SHRINK: events.ALLOCAT
 class EventAggregator:
     """Takes the bytes of an event log, and returns profiles with monotonic times."""
 
-    def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(
+        self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget, stacks: StackPool
+    ) -> None:
+        """The workers of a service share ``budget`` and ``stacks``."""
+        self._budget, self._stacks = budget, stacks
         self._settings, self._decoder = settings, EventDecoder()
         self._definitions = self._decoder.definitions
-        self._calls = CallLedger(self._definitions, random_bytes)
+        self._calls = CallLedger(self._definitions, random_bytes, budget, stacks)
         self._labeller = SampleLabeller(self._definitions, self._calls)
-        self._callers, self._cpu = CallerFinder(), CpuAttribution()
+        self._callers, self._cpu = CallerFinder(), CpuAttribution(stacks)
         self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
         self._profiles: SamplesBySchema = defaultdict(dict)
@@ -72,6 +79,12 @@ class EventAggregator:
         while self._waiting:
             self._add_next_interval()
         self._settle_cpu_time(is_last=True)
+        self._submit_cpu_time(due=None)
+
+    def set_plan(self, plan: SamplingPlan | None) -> dict[int, HandlerPlan]:
+        """See :meth:`CallLedger.set_plan`."""
+        self._cpu.is_budgeted = plan is not None
+        return self._calls.set_plan(plan)
 
     def running_calls(self, slots: Sequence[CallSlot]) -> dict[int, RunningCall]:
         """Return the calls of the slots that will be counted, by id. Read the slots before feeding the log."""
@@ -124,16 +137,22 @@ class EventAggregator:
             threads.append((stack, (*labels, ("thread", names.get(event.thread, "unnamed")))))
         return LastStacks(threads, None if crash is None else key(crash))
 
+    def submit(self) -> None:
+        """Pass the time of the counted calls to the pool. Workers share stacks if all submit before any takes."""
+        # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
+        self._submit_cpu_time(due=self._calls.counted)
+        self._calls.submit_wall_time(self._profiles[schemas.WALL])
+
     def take(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
         """Return the profiles since the last call.
 
         A short program has freed its data when it exits. If the log is shorter than ``min_lifetime_ns``, the peak is
         therefore reported as the memory in use.
         """
-        # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
-        self._add_cpu_profile(self._cpu.take_carried(self._calls.counted))
+        self.submit()
+        self._stacks.settle()
         profiles, self._profiles = self._profiles, defaultdict(dict)
-        profiles |= self._calls.take(profiles[schemas.WALL])
+        profiles |= self._calls.take()
         profiles[schemas.STALLS] = self._stalls.take()
         profiles[schemas.CPU._replace(period=self._settings.cpu_period_ns)] = profiles.pop(schemas.CPU, {})
         if self._settings.has_memory:
@@ -162,7 +181,7 @@ class EventAggregator:
             self._labeller.name_thread(event.thread, event.name)
         self._add_cpu_samples(by_kind[events.CPU])
         self._add_native_samples(by_kind[events.NATIVE])
-        self._add_wall_samples(by_kind[events.WALL] + by_kind[events.TASK])
+        self._add_wall_samples([event for event in by_kind[events.WALL] + by_kind[events.TASK] if event.value])
         self._add_stalls(by_kind[events.STALL])
         self._add_allocations(by_kind[events.ALLOCATION])
         self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])
@@ -193,15 +212,17 @@ class EventAggregator:
     def _add_cpu_times(self, times: list[SamplerEvent]) -> None:
         for event in times:
             self._cpu.add_time(event.thread, event.value, has_ended=bool(event.detail))
+            self._budget.cpu_ns[NO_HANDLER] += event.value
         self._settle_cpu_time(is_last=False)
         for thread in [event.thread for event in times if event.detail]:
             self._labeller.thread_names.pop(thread, None)
             self._stalls.end_thread(thread)
 
-    def _settle_cpu_time(self, is_last: bool) -> None:
-        self._add_cpu_profile(self._cpu.take(self._labeller.thread_names, is_last))
+    def _submit_cpu_time(self, due: Container[LabelPairs] | None) -> None:
+        self._cpu.submit_carried({} if self._settings.is_wall_clock else self._profiles[schemas.CPU], due)
 
-    def _add_cpu_profile(self, samples: Samples) -> None:
+    def _settle_cpu_time(self, is_last: bool) -> None:
+        samples = self._cpu.take(self._labeller.thread_names, is_last)
         if not self._settings.is_wall_clock:
             for key, values in samples.items():
                 add_sample(self._profiles[schemas.CPU], key, *values)
@@ -275,6 +296,8 @@ class EventAggregator:
             pairs = self._labeller.of_work(labels, call)
             if long_call and self._calls.add_long_operations(long_call, schema, samples):
                 pairs += self._calls.state_of(long_call)
+            if statement:
+                samples = {HashedStack(stack): values for stack, values in samples.items()}
             add_samples(self._profiles[schema], {(stack, pairs): values for stack, values in samples.items()})
 
 

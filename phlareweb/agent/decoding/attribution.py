@@ -13,6 +13,8 @@ from collections.abc import Container, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from phlareweb.agent.decoding.budget import MAX_CPU_PERIOD_NS
+from phlareweb.agent.decoding.stack_pool import MeasuredTime, StackPool, divide
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, without_span
 from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
@@ -23,6 +25,7 @@ UNKNOWN_THREADS = 0
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
 MAX_UNSAMPLED_NS = 200_000_000
+_MAX_BUDGETED_UNSAMPLED_NS = 5 * MAX_CPU_PERIOD_NS
 #: A thread that has waited this long is less likely to be the caller than one that ran recently.
 _LONG_IDLE_NS = 1_000_000_000
 _UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
@@ -71,17 +74,7 @@ class CallerFinder:
         return candidate.state == CallerState.WAITS or (candidate.state == CallerState.RUNS and self._sleeps[line] < 0)
 
 
-def divide(total: int, weights: Sequence[int]) -> list[int]:
-    """Return whole shares of ``total`` in proportion to the weights. They add up to it, unless all weights are 0."""
-    shares, remaining_weight = [], sum(weights)
-    for weight in weights:
-        shares.append(share := total * weight // remaining_weight if weight else 0)
-        total -= share
-        remaining_weight -= weight
-    return shares
-
-
-def as_estimate(earlier: Samples) -> Samples:
+def _as_estimate(earlier: Samples) -> Samples:
     """Return the weights of earlier samples, to represent work that has none. That work was not part of their spans."""
     weights: Samples = {}
     for (stack, labels), (weight, _) in earlier.items():
@@ -99,7 +92,7 @@ class _Account:
         self.total_ns = 0
         self.has_ended = False
 
-    def settle(self, samples: Samples, name: str | None, is_due: bool, meter: LabelPairs = ()) -> None:
+    def settle(self, samples: Samples, name: str | None, is_due: bool) -> None:
         """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
 
         If no stack was sampled, the time is carried over to the next call, unless ``is_due`` is set or too much time
@@ -110,10 +103,9 @@ class _Account:
             return
         sampled = self.sampled
         if not sampled and not is_overdue:
-            sampled = as_estimate(self.previous)
+            sampled = _as_estimate(self.previous)
         if not sampled:
-            labels = with_defaults(meter, (("thread", name or "unnamed"),))
-            sampled = {((NOT_SAMPLED,), labels) if name or meter else _UNATTRIBUTED_NATIVE: [1, 0]}
+            sampled = {((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE: [1, 0]}
         shares = divide(self.unreported_ns, [weight for weight, _ in sampled.values()])
         for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
             add_sample(samples, key, share_ns, count)
@@ -126,7 +118,10 @@ class CpuAttribution:
     A meter is identified by the labels of its route or task. The empty tuple means that no meter was running.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, stacks: StackPool) -> None:
+        #: Under a budget, one interval has too few samples of a meter, so its time waits for :meth:`submit_carried`.
+        self.is_budgeted = False
+        self._stacks = stacks
         self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)
         #: Combined accounts by thread name and meter, for work that has too few samples in any single thread.
         self._pools: defaultdict[tuple[str | None, LabelPairs], _Account] = defaultdict(_Account)
@@ -170,13 +165,27 @@ class CpuAttribution:
             if meter or account.has_ended:
                 del self._threads[thread, meter]
         for (name, meter), pool in self._pools.items():
-            pool.settle(samples, name, is_last, meter)
+            if not meter:
+                pool.settle(samples, name, is_last)
+            elif pool.sampled and pool.unreported_ns and not self.is_budgeted:
+                self._stacks.previous["cpu", name, meter] = [pool.sampled]
+                pool.settle(samples, name, is_last)
         return samples
 
-    def take_carried(self, meters: Container[LabelPairs]) -> Samples:
-        """Return the time of these meters that :meth:`take` has carried over for lack of samples."""
-        samples: Samples = {}
-        for (name, meter), pool in self._pools.items():
-            if meter in meters:
-                pool.settle(samples, name, True, meter)
-        return samples
+    def submit_carried(self, profile: Samples, due: Container[LabelPairs] | None) -> None:
+        """Pass the meters' time that :meth:`take` has carried over to the pool, which adds it to ``profile``.
+
+        A short time without samples is carried further, unless its meter is ``due``. None means that all are.
+        """
+        limit_ns = _MAX_BUDGETED_UNSAMPLED_NS if self.is_budgeted else MAX_UNSAMPLED_NS
+        for (name, meter), pool in list(self._pools.items()):
+            if not meter or (pool.sampled and not pool.unreported_ns):
+                continue
+            labels = with_defaults(meter, (("thread", name or "unnamed"),))
+            if not pool.sampled and pool.unreported_ns >= limit_ns:
+                add_sample(profile, ((NOT_SAMPLED,), labels), pool.unreported_ns, 0)
+            elif pool.unreported_ns:
+                if not (pool.sampled or due is None or meter in due):
+                    continue
+                self._stacks.add(("cpu", name, meter), MeasuredTime(pool.unreported_ns, pool.sampled, profile, labels))
+            del self._pools[name, meter]

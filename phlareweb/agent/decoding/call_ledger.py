@@ -9,21 +9,26 @@ from operator import itemgetter
 from typing import Any
 
 from phlareweb.agent import schemas
-from phlareweb.agent.decoding.attribution import CpuAttribution, divide
+from phlareweb.agent.decoding.attribution import CpuAttribution
+from phlareweb.agent.decoding.budget import HandlerPlan, SamplingPlan, StackBudget
 from phlareweb.agent.decoding.events import (
     CALL_ID,
     CALL_LABELS,
     COUNT,
+    CPU,
     DETAIL,
     OUTER_LABELS,
     REFERENCE,
+    TASK,
     THREAD,
     VALUE,
+    WALL,
     Header,
     Interval,
     SamplerEvent,
 )
 from phlareweb.agent.decoding.exemplars import MAX_EXEMPLARS_PER_HANDLER, Exemplar, ExemplarSelector
+from phlareweb.agent.decoding.stack_pool import StackPool, divide
 from phlareweb.agent.decoding.wall_time import WallAttribution
 from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.accumulator import add_samples
@@ -41,8 +46,11 @@ _NO_NAME = (0, 0)
 _MAX_SILENT_INTERVALS = 600
 _MAX_STACKS_PER_CALL = 500
 _MAX_CPU_STACKS = 10_000
+#: The usual largest weight of a sample at the default rate, by its kind.
+_FULL_RATE_WEIGHTS_NS = {CPU: 16_000_000, WALL: 150_000_000, TASK: 250_000_000}
 
 _name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
+_handler_of = itemgetter(CALL_LABELS)
 _group_of = itemgetter(CALL_LABELS, OUTER_LABELS, THREAD, DETAIL)
 _meter_of = itemgetter(THREAD, CALL_ID, COUNT)
 _call_of, _duration_of, _cpu_of, _nested_of = map(itemgetter, (CALL_ID, VALUE, COUNT, REFERENCE))
@@ -95,12 +103,20 @@ class CallLedger:
     finished calls. It is reported again as ``CALL_BACKLOG`` when the call is counted.
     """
 
-    def __init__(self, definitions: Mapping[int, Any], random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(
+        self,
+        definitions: Mapping[int, Any],
+        random_bytes: Callable[[int], bytes],
+        budget: StackBudget,
+        stacks: StackPool,
+    ) -> None:
         #: Returns all labels of a call, given its name.
         self.labels_of: Callable[[CallName], LabelPairs] = cache(
             lambda name: with_defaults(definitions[name[0]], definitions[name[1]])
         )
-        self._definitions = definitions
+        self._definitions, self._budget = definitions, budget
+        self._handler_ids: set[int] = set()  #: the definitions that calls have had as their labels
+        self._plans: dict[int, HandlerPlan] = {}
         self._ended: dict[int, Header] = {}  #: in the intervals that are yet to be added
         #: The calls that are being reported before their end, with the interval of their latest event.
         self._running: dict[int, int] = {}
@@ -112,11 +128,23 @@ class CallLedger:
         self._long: defaultdict[int, _LongCall] = defaultdict(_LongCall)
         self._backlog: Samples = {}
         self._intervals = 0
-        self._totals, self._wall, self._exemplars = CallTotals(), WallAttribution(), ExemplarSelector(random_bytes)
+        self._totals, self._wall, self._exemplars = (
+            CallTotals(),
+            WallAttribution(stacks),
+            ExemplarSelector(random_bytes),
+        )
+
+    def set_plan(self, plan: SamplingPlan | None) -> dict[int, HandlerPlan]:
+        """Note that the process follows a plan from now on. Return its handlers' plans by their definitions."""
+        self._wall.is_budgeted = plan is not None
+        handlers, labels = plan.handlers if plan else {}, self._definitions
+        self._plans = {own: handlers[labels[own]] for own in self._handler_ids if labels.get(own) in handlers}
+        return self._plans
 
     def preview(self, interval: Interval) -> set[int]:
         """Note the calls that end in an interval. Return the others that it mentions."""
         self._ended.update(interval.calls)
+        self._handler_ids.update(map(_handler_of, interval.events), map(_handler_of, interval.calls.values()))
         self._names.update(zip(interval.calls, map(_name_of, interval.calls.values()), strict=True))
         mentioned = {*map(_call_of, interval.events), *map(_call_of, interval.queries), *map(_call_of, interval.meters)}
         return mentioned.difference(interval.calls, [0])
@@ -160,7 +188,7 @@ class CallLedger:
                 event.weight
             )
         if event.call:
-            self._sampled[event.call].add(stack, event.span, 0, event.weight)
+            self._sampled[event.call].add(stack, event.span, 0, self._weight_in_call(event, event.weight))
         if event.call != event.reference:
             for call in (event.call, event.reference):
                 if call in self._names:
@@ -169,7 +197,7 @@ class CallLedger:
     def add_wall_sample(self, event: SamplerEvent, key: SampleKey, wall_ns: int, profile: Samples) -> None:
         """Hold a sample until its call ends. If that is not in sight, or not counted, add it to ``profile``."""
         call, header = self._sampled[event.call], self._ended.get(event.call)
-        call.add(key[0], event.span, wall_ns, 0)
+        call.add(key[0], event.span, self._weight_in_call(event, wall_ns), 0)
         if header and header[CALL_LABELS] and not header[DETAIL]:
             add_sample(call.held, key, wall_ns, event.weight)
             return
@@ -177,6 +205,11 @@ class CallLedger:
             self._long[event.call].backlog.add(key[0], backlog.WALL, wall_ns)
         add_sample(profile, (key[0], key[1] + state), wall_ns, event.weight)
         call.reported_ns += wall_ns
+
+    def _weight_in_call(self, event: SamplerEvent, weight_ns: int) -> int:
+        """A thinned sample represents many calls, but of its own call only the part before it counted as slow."""
+        plan = self._plans.get(event.call_labels)
+        return min(weight_ns, max(plan.slow_after_ns, _FULL_RATE_WEIGHTS_NS[event.kind])) if plan else weight_ns
 
     def _add_metered_times(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Give ``cpu`` the time that each thread used for each handler."""
@@ -186,11 +219,16 @@ class CallLedger:
             if call in self._running and self.state_of(call):
                 cpu.add_time(thread, cpu_ns, meter=self.meter_of(call))
                 self._long[call].cpu_ns += cpu_ns
+                self._budget.cpu_ns[self._definitions[name_of(call)[0]]] += cpu_ns
             else:
                 times[thread, name_of(call)].append(cpu_ns)
             metered_ns[call] = metered_ns.get(call, 0) + cpu_ns
         for (thread, name), parts in times.items():
-            cpu.add_time(thread, sum(parts), meter=self.labels_of(name))
+            self._add_cpu_time(cpu, thread, name, sum(parts))
+
+    def _add_cpu_time(self, cpu: CpuAttribution, thread: int, name: CallName, cpu_ns: int) -> None:
+        cpu.add_time(thread, cpu_ns, meter=self.labels_of(name))
+        self._budget.cpu_ns[self._definitions[name[0]]] += cpu_ns
 
     def close_interval(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Count the calls that ended in an interval, and give ``cpu`` the metered times."""
@@ -199,7 +237,7 @@ class CallLedger:
         for header in interval.calls.values():
             groups[_group_of(header)].append(header)
         for (own, outer, thread, is_inherited), headers in groups.items():
-            cpu.add_time(thread, sum(map(_cpu_of, headers)), meter=self.labels_of((own, outer)))
+            self._add_cpu_time(cpu, thread, (own, outer), sum(map(_cpu_of, headers)))
             if own and not is_inherited:
                 self._count((own, outer), headers)
         for call, failure in interval.failures.items():
@@ -227,12 +265,15 @@ class CallLedger:
 
     @property
     def counted(self) -> Container[LabelPairs]:
-        """All labels of the calls that were counted since the last :meth:`take`."""
+        """All labels of the calls that were counted since the last :meth:`submit_wall_time`."""
         return self._wall.durations
 
-    def take(self, wall: Samples) -> SamplesBySchema:
-        """Return the profiles of the calls since the last ``take``, and add their wall time to ``wall``."""
-        self._wall.settle(wall)
+    def submit_wall_time(self, profile: Samples) -> None:
+        """See :meth:`WallAttribution.submit`."""
+        self._wall.submit(profile)
+
+    def take(self) -> SamplesBySchema:
+        """Return the profiles of the calls since the last ``take``."""
         profiles = self._totals.take()
         profiles[schemas.CALL_BACKLOG], self._backlog = self._backlog, {}
         return {**profiles, schemas.CALL_SAMPLES: self._exemplars.take(profiles[schemas.CALL_DURATIONS])}
@@ -244,6 +285,7 @@ class CallLedger:
         headers.sort(key=_duration_of)
         durations = list(map(_duration_of, headers))
         self._totals.add(self._definitions[name[0]], durations)
+        self._budget.durations[self._definitions[name[0]]] += durations
         # A nested call has the labels of this one too, and adds its own wall time.
         self._wall.durations[self.labels_of(name)] += sum(durations) - sum(map(_nested_of, headers))
         for header in headers[-MAX_EXEMPLARS_PER_HANDLER:]:

@@ -5,14 +5,19 @@ from __future__ import annotations
 import mmap
 import os
 import struct
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
+
+from phlareweb.agent.decoding.budget import HandlerPlan
 
 HEADER_SIZE = 1 << 20
 #: The 64-bit words of ``struct log_header``.
 _WRITTEN, _READ, _LOST_EVENTS, _READER_PID, _FATAL_SIGNAL, _IS_DELIVERED, _CALL_SLOTS, _FIRST_SLOT = range(8)
 _SLOT = struct.Struct("=QIIQqq")
-_MAX_SLOTS = (HEADER_SIZE - 8 * _FIRST_SLOT) // _SLOT.size
+_MAX_SLOTS, _MAX_PLANNED_HANDLERS = 25_000, 256
+_SAMPLER_CPU_NS = _FIRST_SLOT + _MAX_SLOTS * _SLOT.size // 8
+_PLAN = _SAMPLER_CPU_NS + 1
 
 
 class CallSlot(NamedTuple):
@@ -45,6 +50,23 @@ class RingReader:
     def fatal_signal(self) -> int:
         """The signal with which the process has crashed, or 0."""
         return self._header[_FATAL_SIGNAL]
+
+    @property
+    def sampler_cpu_ns(self) -> int:
+        """The CPU time that the profiler's threads have used."""
+        return self._header[_SAMPLER_CPU_NS]
+
+    def write_plan(self, other_cpu_period_ns: int, handlers: Mapping[int, HandlerPlan]) -> None:
+        """Set ``struct sampling_plan``. The handlers with the shortest periods are left out if there are too many."""
+        words = [1, other_cpu_period_ns]
+        for labels in sorted(handlers, key=handlers.__getitem__, reverse=True)[: _MAX_PLANNED_HANDLERS - 1]:
+            words += labels, *handlers[labels]
+        for index, word in enumerate([*words, 0], _PLAN):  # one by one, so that the process never reads half a word
+            self._header[index] = word
+
+    def clear_plan(self) -> None:
+        """Return the process to the full rate."""
+        self._header[_PLAN] = 0
 
     def acknowledge_crash(self) -> None:
         """Let a process 1 end, which waits in its signal handler for the upload."""

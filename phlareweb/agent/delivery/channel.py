@@ -17,7 +17,7 @@ from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
-from phlareweb.agent.delivery.program_name import is_server, run_name
+from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 from phlareweb.agent.errors import is_own_error, suppress_own
 
@@ -102,6 +102,7 @@ class Channel:
         self._origin_pid = os.getpid()
         self._uploader = _uploader()
         self._next_spawn = 0.0
+        self._has_budget = config.has_budget and not is_test_run(sys.orig_argv)
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         name = run_name(sys.orig_argv)
         self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
@@ -214,7 +215,11 @@ class Channel:
             config.is_injected,
             (),
             SamplingSettings(
-                10**9 // config.sample_rate_hz, config.stall_ms * 10**6, config.clock is Clock.WALL, config.memory
+                10**9 // config.sample_rate_hz,
+                config.stall_ms * 10**6,
+                config.clock is Clock.WALL,
+                config.memory,
+                self._has_budget,
             ),
             config.packages,
             is_server=self.server_pid == _getpid(),

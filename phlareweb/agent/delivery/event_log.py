@@ -8,7 +8,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 
 from phlareweb.agent.decoding.aggregator import EventAggregator
+from phlareweb.agent.decoding.budget import SamplingPlan, StackBudget
 from phlareweb.agent.decoding.ring import CallSlot, RingReader
+from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
@@ -24,11 +26,19 @@ class EventLog:
     A damaged log is no longer read. Its process notices that, and starts a new one.
     """
 
-    def __init__(self, descriptor: int, settings: SamplingSettings, notice: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        descriptor: int,
+        settings: SamplingSettings,
+        notice: Callable[[str], None],
+        budget: StackBudget,
+        stacks: StackPool,
+    ) -> None:
         """Map the log, and close ``descriptor``."""
-        self._aggregator, self._notice = EventAggregator(settings, os.urandom), notice
+        self._aggregator, self._notice = EventAggregator(settings, os.urandom, budget, stacks), notice
         self._ring: RingReader | None = None
         self._undecoded = bytearray()
+        self._sampler_cpu_ns = 0  #: already taken
         self._slots: list[CallSlot] = []  #: as of the last :meth:`running_calls`
         with self._guard():
             self._ring = RingReader(descriptor)
@@ -71,13 +81,40 @@ class EventLog:
                 if self._ring.lost_events:
                     self._notice("some samples or calls were dropped: the uploader process could not keep up")
 
+    def set_plan(self, plan: SamplingPlan | None) -> None:
+        """Set the sampling periods of the process. None restores the full rate."""
+        if self._ring is not None:
+            with self._guard():
+                handlers = self._aggregator.set_plan(plan)
+                if plan is None:
+                    self._ring.clear_plan()
+                else:
+                    self._ring.write_plan(plan.other_cpu_period_ns, handlers)
+
+    def take_sampler_cpu_ns(self) -> int:
+        """Return the CPU time of the profiler's threads since the last call."""
+        taken_ns = self._sampler_cpu_ns
+        if self._ring is not None:
+            self._sampler_cpu_ns = self._ring.sampler_cpu_ns
+        return self._sampler_cpu_ns - taken_ns
+
     def take(self, is_flush: bool) -> list[ProcessProfile]:
         """Return the profiles since the last call. Unless ``is_flush``, the last few seconds may follow later."""
+        self.submit(is_flush)
+        return self.take_submitted()
+
+    def submit(self, is_flush: bool) -> None:
+        """The first half of :meth:`take`, see :meth:`EventAggregator.submit`."""
         self.read(min_bytes=1)
-        profiles = []
         with self._guard():
             if is_flush:
                 self._aggregator.flush()
+            self._aggregator.submit()
+
+    def take_submitted(self) -> list[ProcessProfile]:
+        """The second half of :meth:`take`."""
+        profiles = []
+        with self._guard():
             profiles += self._aggregator.take()
         return profiles
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -13,6 +13,7 @@ from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, sp
 from phlareweb.agent.delivery.cgroups import MemoryCgroup
 from phlareweb.agent.delivery.distributions import PackageInventories
 from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
+from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
 from phlareweb.agent.delivery.profiles import (
@@ -29,6 +30,7 @@ from phlareweb.agent.delivery.reporter import Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
 from phlareweb.agent.delivery.upload_queue import UploadQueue
+from phlareweb.agent.delivery.worker_groups import WorkerGroup, group_key
 from phlareweb.agent.delivery.worker_time import worker_profile
 from phlareweb.agent.schemas import SamplesBySchema
 
@@ -36,6 +38,8 @@ from phlareweb.agent.schemas import SamplesBySchema
 _MAX_SAMPLES = 50_000
 #: The minimum time between two reads of the event logs.
 _READ_SECONDS = 0.9
+#: The time between two reads once all services are steady. Each wake-up finds the processor's caches cold.
+_STEADY_READ_SECONDS = 2.0
 #: Below the default body limit of nginx, and small enough for the server's deadline. That is about 20 web workers.
 _MAX_REQUEST_BYTES = 1_000_000
 _MIN_CUT_OFF_AGE_NS = 2 * 10**9
@@ -63,6 +67,8 @@ class Outbox:
         self._sources, self._packages = SourceReader(), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
+        self._groups: dict[Hashable, WorkerGroup] = {}
+        self._charged_ns = 0  #: the uploader's CPU time that the groups have been charged
         self._next_read = 0.0
         processes.on_gone = self.end_process
 
@@ -89,6 +95,24 @@ class Outbox:
             if (key := (labels, profile.schema)) in window.profiles or profile.samples:
                 window.profiles.setdefault(key, ProfileAccumulator(profile.schema, _MAX_SAMPLES)).add(profile)
 
+    def open_log(self, process: ProfiledProcess, descriptor: int) -> None:
+        """Begin to read the event log of a process, and close ``descriptor``."""
+        message = process.message
+        group = self._groups.setdefault(
+            group_key(message), WorkerGroup(message.destination.upload_seconds, time.monotonic_ns())
+        )
+        group.stacks.previous.clear()  # the process may run other code
+        process.log = EventLog(descriptor, message.sampling, self._reporter.notice, group.budget, group.stacks)
+
+    def pause_seconds(self, usual: float) -> float:
+        """Return how long the uploader may wait for a message before it calls :meth:`read_logs` and :meth:`upload`."""
+        if not self._groups or not all(group.is_steady for group in self._groups.values()):
+            return usual
+        now = time.monotonic()
+        return min(
+            _STEADY_READ_SECONDS, *[window.due - now if window.due else usual for window in self._windows.values()]
+        )
+
     def read_logs(self) -> None:
         """Read the event logs and check the processes, unless that was done very recently."""
         if is_due := (now := time.monotonic()) >= self._next_read:
@@ -105,6 +129,8 @@ class Outbox:
         log, process.log = process.log, None
         if log is not None:
             self.add(process, log.take_last(process.message.destination.upload_seconds, failures))
+            if group := self._groups.get(group_key(process.message)):
+                group.sampler_ns += log.take_sampler_cpu_ns()
 
     def end_process(self, process: ProfiledProcess, ending: Ending | None) -> None:
         """Add the last profiles of a process, and remove it. Without ``ending``, it runs on but is not profiled."""
@@ -138,7 +164,11 @@ class Outbox:
                 else:
                     process.measure()
                 if process.log is not None:
-                    self.add(process, process.log.take(is_flush=not only_due))
+                    process.log.submit(is_flush=not only_due)
+            for process in running:
+                if process.log is not None:
+                    self.add(process, process.log.take_submitted())
+            self._update_groups(destination)
             self._add_snapshots(running)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
                 if not self.queues[destination].put(request):
@@ -146,6 +176,19 @@ class Outbox:
                     self._reporter.notice(f"the queue of uploads to {url} is full: the oldest profiles are dropped")
             on_schedule = window.due <= now < window.due + destination.upload_seconds
             self._windows[destination] = _Window((window.due if on_schedule else now) + destination.upload_seconds)
+
+    def _update_groups(self, destination: Destination) -> None:
+        """Plan the next upload interval of the destination's groups, and report what they cost."""
+        members: defaultdict[Hashable, list[ProfiledProcess]] = defaultdict(list)
+        for process in self._processes:
+            members[group_key(process.message)].append(process)
+        self._groups = {key: group for key, group in self._groups.items() if key in members}
+        used_ns, now_ns = time.process_time_ns() - self._charged_ns, time.monotonic_ns()
+        self._charged_ns += used_ns
+        for key, group in self._groups.items():
+            group.uploader_ns += used_ns * len(members[key]) // sum(map(len, members.values()))
+            if (oldest := members[key][0]).message.destination == destination:
+                self._add_stamped(oldest, group.end_upload(members[key], now_ns))
 
     def _add_ending(self, process: ProfiledProcess, ending: Ending) -> None:
         """Count the calls that the end has cut off, and report the death and the run, if it is either."""

@@ -1,20 +1,21 @@
 """Encodes pprof profiles and push requests without the protobuf package, which the profiled program may not have.
 
-One uploader encodes the profiles of all workers, so tables are built as a whole, mostly by built-in functions.
+One uploader encodes the profiles of all workers, so the C extension builds the tables where it is available.
 """
 
 from __future__ import annotations
 
-import gzip
+import sys
+import zlib
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
-from functools import lru_cache
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
+from functools import cache, lru_cache
 from itertools import chain, count, repeat
 from operator import itemgetter
 from typing import TypeVar
 
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING, installed_package
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, Samples, Stack
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, Samples, Stack, ValueType
 
 _Key = TypeVar("_Key", bound=Hashable)
 _Function = tuple[str, str, str]  #: name, system name, file
@@ -24,6 +25,7 @@ _Ids = dict[_Key, bytes]
 _UINT64_MASK = (1 << 64) - 1
 #: Level 6 takes almost twice as long, and saves 4 % of the size.
 _GZIP_LEVEL = 2
+_GZIP_FORMAT = 16 + zlib.MAX_WBITS
 # Messages with a placeholder for each value.
 _PAIR = b"\x08%b\x10%b"  #: a value type, a label or a line
 _FUNCTION = b"\x08%b\x10%b\x18%b\x20%b"  #: id, name, system name, file
@@ -39,31 +41,49 @@ def encode_pprof(
 
     The locations of the installed ``packages`` are marked as application code.
     """
-    schema, samples = profile.schema, profile.samples
+    schema, is_own_file = profile.schema, _own_file_test(tuple(packages)) if packages else None
+    tables = _fastest_table_encoder()(
+        profile.samples,
+        schema.sample_types,
+        schema.period_type,
+        dict(system_names or {}),
+        is_own_file,
+        APPLICATION_MAPPING,
+    )
+    return zlib.compress(tables + _times(profile.start_ns, profile.end_ns, schema.period), _GZIP_LEVEL, _GZIP_FORMAT)
+
+
+def encode_tables(
+    samples: Samples,
+    sample_types: tuple[ValueType, ...],
+    period_type: ValueType,
+    system_names: dict[Frame, str],
+    is_own_file: Callable[[str], bool] | None,
+    mapping: str,
+    /,
+) -> bytes:
+    """Encode all fields of a profile except its times. The locations in own files get a mapping named ``mapping``."""
     stacks, label_sets = dict.fromkeys(map(itemgetter(0), samples)), dict.fromkeys(map(itemgetter(1), samples))
     locations: _Ids[Frame] = _new_table(first=1)
     functions: _Ids[_Function] = _new_table(first=1)
     strings: _Ids[str] = _new_table(first=1) | {"": b"\0"}
     location_ids = {stack: b"".join(map(locations.__getitem__, stack)) for stack in stacks}
-    system_name_of = (system_names or {}).get
+    system_name_of = system_names.get
     function_ids = [functions[frame[0], system_name_of(frame, ""), frame[1]] for frame in locations]
     encoded_functions = _functions(functions, strings)
-    own_files = {file for _, _, file in functions if installed_package(file) in packages} if packages else set()
-    pairs = dict.fromkeys(chain(schema.sample_types, [schema.period_type], *label_sets))
+    own_files = {file for _, _, file in functions if is_own_file(file)} if is_own_file else set()
+    pairs = dict.fromkeys(chain(sample_types, [period_type], *label_sets))
     encoded_pairs = {pair: _PAIR % (strings[pair[0]], strings[pair[1]]) for pair in pairs}
 
-    parts = _fields(1, map(encoded_pairs.__getitem__, schema.sample_types))
+    parts = _fields(1, map(encoded_pairs.__getitem__, sample_types))
+    parts += _fields(11, [encoded_pairs[period_type]])
     parts += _fields(2, _samples(samples, location_ids, label_sets, encoded_pairs))
     if own_files:
         # The flags say that functions, files and lines are known, so that no tool looks for a binary.
-        parts += _fields(3, [b"\x08\x01\x28%b\x38\x01\x40\x01\x48\x01" % strings[APPLICATION_MAPPING]])
+        parts += _fields(3, [b"\x08\x01\x28%b\x38\x01\x40\x01\x48\x01" % strings[mapping]])
     parts += _fields(4, _locations(locations, function_ids, own_files))
     parts += _fields(5, encoded_functions)
-    parts += _fields(6, map(_encoded, strings))
-    parts += _integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9)
-    parts += _fields(11, [encoded_pairs[schema.period_type]])
-    parts += _integers(schema.period, first_field=12)
-    return gzip.compress(parts, _GZIP_LEVEL, mtime=0)
+    return parts + _fields(6, map(_encoded, strings))
 
 
 def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> bytes:
@@ -71,8 +91,29 @@ def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> by
 
     Concatenated requests are a request too.
     """
-    encoded = (_fields(1, map(_label, labels.items())) + _fields(2, [_fields(1, [pprof])]) for labels, pprof in series)
+    encoded = (b"".join(map(_label_field, labels.items())) + _field(2, _field(1, pprof)) for labels, pprof in series)
     return _fields(1, encoded)
+
+
+@cache
+def _fastest_table_encoder() -> Callable[..., bytes]:
+    if "t" in getattr(sys, "abiflags", ""):  # a free-threaded build cannot load the extension
+        return encode_tables
+    try:
+        from phlareweb.agent import _native
+    except ImportError:
+        return encode_tables
+    return _native.encode_tables
+
+
+@lru_cache(maxsize=16)
+def _own_file_test(packages: tuple[str, ...]) -> Callable[[str], bool]:
+    return lru_cache(maxsize=8192)(lambda file: installed_package(file) in packages)
+
+
+@lru_cache(maxsize=4)  # most profiles of a process have the same times
+def _times(start_ns: int, end_ns: int, period: int) -> bytes:
+    return _integers(start_ns, end_ns - start_ns, first_field=9) + _integers(period, first_field=12)
 
 
 def _new_table(first: int) -> _Ids[_Key]:
@@ -109,12 +150,16 @@ def _functions(functions: _Ids[_Function], strings: _Ids[str]) -> list[bytes]:
 
 
 @lru_cache(maxsize=4096)  # each upload of a process has the same labels
-def _label(pair: tuple[str, str]) -> bytes:
-    return _fields(1, [_encoded(pair[0])]) + _fields(2, [_encoded(pair[1])])
+def _label_field(pair: tuple[str, str]) -> bytes:
+    return _field(1, _field(1, _encoded(pair[0])) + _field(2, _encoded(pair[1])))
 
 
 def _encoded(text: str) -> bytes:
     return text.encode("utf-8", "backslashreplace")  # a file name may contain surrogates
+
+
+def _field(field: int, content: bytes) -> bytes:
+    return b"%c%b%b" % (field << 3 | 2, _small_varint(len(content)), content)
 
 
 def _fields(field: int, contents: Iterable[bytes]) -> bytes:

@@ -31,6 +31,7 @@ _RESIDENT_PROGRAMS = (
 _SERVER_COMMANDS = frozenset({"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runserver", "runworker"})
 _RESIDENT_COMMANDS = _SERVER_COMMANDS | {"shell", "shell_plus"}
 _QUEUE_WORKERS = frozenset({"celeryd", "dramatiq", "dramatiq-gevent", "huey_consumer", "rqworker"})
+_TEST_RUNNERS = frozenset({"behave", "coverage", "nose2", "nox", "py.test", "pytest", "test", "tox", "unittest"})
 _WITH_COMMANDS = frozenset({"django", "django-admin", "manage"})
 #: Commands that run one other program, with the number of words that follow them before it, options aside.
 _WRAPPERS = {
@@ -107,6 +108,11 @@ def is_server(command: Sequence[str]) -> bool:
     if invocation.program in ("celery", "rq", "taskiq"):
         return "worker" in invocation.arguments
     return invocation.program in _SERVERS | _QUEUE_WORKERS
+
+
+def is_test_run(command: Sequence[str]) -> bool:
+    """Return whether the interpreter's command line runs a test suite."""
+    return run_name(command).rpartition(" ")[2] in _TEST_RUNNERS
 
 
 def application_package(command: Sequence[str]) -> str:

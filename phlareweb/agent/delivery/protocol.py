@@ -77,6 +77,7 @@ class SamplingSettings(NamedTuple):
     stall_ns: int = 0
     is_wall_clock: bool = False  #: the threads' wall time replaces their CPU time
     has_memory: bool = False
+    has_budget: bool = False  #: the uploader may lower the rates
 
 
 class ProcessMessage(NamedTuple):

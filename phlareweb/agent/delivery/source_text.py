@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import re
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
-from functools import cache, partial
-from itertools import islice
+from functools import cache, lru_cache, partial
+from itertools import chain, islice
 
 from phlareweb.agent.delivery.packages import installed_package
 from phlareweb.agent.delivery.profiles import Frame, ProcessProfile
@@ -30,6 +31,8 @@ MAX_TEXT_BYTES = 32 * 1024
 #: An upload waits at most this long for the source files of one profile. The remaining profiles then get no text.
 _READ_SECONDS = 0.25
 _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d")
+#: Checking that a file is unchanged takes a system call per folder, and a running program hardly reloads libraries.
+_LIBRARY_CHECK_SECONDS = 300.0
 
 SystemNames = Mapping[Frame, str]
 
@@ -38,17 +41,17 @@ def system_names(
     profile: ProcessProfile, read: Callable[[str], SourceFile | None], packages: Container[str] = ()
 ) -> SystemNames:
     """Return each frame's ``system_name`` value. A frame is omitted if ``read`` returns None for its source file."""
-    frames = {frame for stack, _ in profile.samples for frame in stack}
+    frames = set(chain.from_iterable([stack for stack, _ in profile.samples]))
     paths = {path for _, path, _ in frames}
     files = {path: file for path in paths if (file := read(path)) is not None}
-    own_paths = {path for path in paths if not _LIBRARY.search(path) or installed_package(path) in packages}
+    own_paths = {path for path in paths if not _is_library(path) or installed_package(path) in packages}
     hot = _hot_functions(profile, own_paths)
     excerpts: dict[tuple[str, str], dict[Frame, Excerpt]] = {key: {} for key in hot}
-    names = {}
+    digests, names = {path: f"source:{file.digest}" for path, file in files.items()}, {}
     for frame in frames:
         function, path, line = frame
         if path in files:
-            names[frame] = f"source:{files[path].digest}"
+            names[frame] = digests[path]
             if (function, path) in excerpts and (excerpt := files[path].excerpt(function, line)):
                 excerpts[function, path][frame] = excerpt
     free_bytes = MAX_TEXT_BYTES
@@ -59,6 +62,11 @@ def system_names(
             for frame, excerpt in of_function.items():
                 names[frame] += f":{excerpt.first_line}\n{excerpt.text}"
     return names
+
+
+@lru_cache(maxsize=8192)
+def _is_library(path: str) -> bool:
+    return _LIBRARY.search(path) is not None
 
 
 def _hot_functions(profile: ProcessProfile, own_paths: set[str]) -> list[tuple[str, str]]:
@@ -84,7 +92,8 @@ class SourceReader:
     """Reads source text on a separate thread, so that a slow file system or an error cannot hold up an upload."""
 
     def __init__(self, read: Callable[[SourceRequest, str], SourceFile | None] = read_source) -> None:
-        self._read = read
+        self._read, self._read_library = read, lru_cache(maxsize=4096)(read)
+        self._next_library_check = 0.0
         self._thread: threading.Thread | None = None
 
     def system_names(self, profiles: Sequence[tuple[ProcessProfile, SourceRequest]]) -> list[SystemNames]:
@@ -94,7 +103,13 @@ class SourceReader:
         """
         found: list[SystemNames] = [{} for _ in profiles]
         wanted = {index: one for index, one in enumerate(profiles) if one[1].loaded_after_ns}
-        read, progress = cache(self._read), threading.Semaphore(0)
+        read_own, progress = cache(self._read), threading.Semaphore(0)
+        if (now := time.monotonic()) >= self._next_library_check:
+            self._next_library_check = now + _LIBRARY_CHECK_SECONDS
+            self._read_library.cache_clear()
+
+        def read(request: SourceRequest, path: str) -> SourceFile | None:
+            return self._read_library(request, path) if _is_library(path) else read_own(request, path)
 
         def fill() -> None:
             for index, (profile, request) in wanted.items():

@@ -25,7 +25,6 @@ from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.escapes import find_escapes
-from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
 from phlareweb.agent.delivery.outbox import Outbox
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
@@ -94,7 +93,7 @@ class Uploader:
                 self._release_waiters()
             self._outbox.read_logs()
             self._outbox.upload(only_due=True)
-            self._receive(_POLL_SECONDS)
+            self._receive(self._outbox.pause_seconds(_POLL_SECONDS))
             self._end_crashed_processes()
             self._report_escapes()
 
@@ -131,7 +130,7 @@ class Uploader:
         if not known:
             self._listener.wake_at_exit_of(message.pid)
         if protocol.EVENT_LOG in descriptors:
-            process.log = EventLog(descriptors[protocol.EVENT_LOG], message.sampling, self._reporter.notice)
+            self._outbox.open_log(process, descriptors[protocol.EVENT_LOG])
         if message.running_calls is not None:
             process.reported_calls = [
                 RunningCall(labels, start_ns, _without_hook_frames(stack))

@@ -11,10 +11,8 @@ from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.schemas import NO_ROUTE
 from phlareweb.agent.wrapping import wrap
-
-#: The route of a request that no known framework has routed.
-NO_ROUTE = ("route", "[no route]")
 
 # Clients choose the method, so unknown methods share one label value.
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "CONNECT", "TRACE", "QUERY")

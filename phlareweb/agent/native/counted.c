@@ -1,19 +1,26 @@
 /* Events that are all seen, but too frequent to record. A sample of them is recorded, and its values are scaled up. */
 #include "counted.h"
 
+#include "budget.h"
 #include "stacks.h"
 
 /* Longer events are always recorded. */
 #define LONG_NS (10 * MILLISECOND)
+/* In a budgeted process, frequent events get about `free` samples in this many intervals. */
+#define DECAY_INTERVALS 20.0
 
 static atomic_uint interval;
 
 void renew_budgets(void) { interval++; }
 
 double sample_weight(struct budget *budget, int64_t duration_ns) {
-    if (budget->interval != interval) budget->interval = interval, budget->seen = 0;
+    unsigned elapsed = interval - budget->interval;
+    if (elapsed) {
+        budget->interval += elapsed;
+        budget->seen *= is_budgeted ? Py_MAX(1 - elapsed / DECAY_INTERVALS, 0.0) : 0;
+    }
     double probability = budget->free / ++budget->seen + (double)duration_ns / LONG_NS;
-    return probability >= 1 ? 1 : random_fraction() < probability ? 1 / probability : 0;
+    return is_selected(&budget->phase, probability) ? 1 / Py_MIN(probability, 1.0) : 0;
 }
 
 struct event *log_weighted(enum event_kind kind, int64_t duration_ns, double weight) {

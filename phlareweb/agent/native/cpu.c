@@ -10,6 +10,7 @@
  */
 #include "cpu.h"
 
+#include "budget.h"
 #include "stacks.h"
 
 /* A young thread is sampled at every tick, because it may end before the next sample. */
@@ -54,6 +55,8 @@ static int find_possible_callers(struct thread **found) {
 
 /* Records a sample of a thread without Python code, after the stacks of the Python threads that it may work for. */
 static bool log_native_sample(struct thread *worker, int64_t weight_ns) {
+    weight_ns = thinned_weight(cpu_thinning(0, &worker->thinning_phase), weight_ns);
+    if (!weight_ns) return true;
     struct thread *callers[MAX_CALLERS];
     int64_t now = read_clock(CLOCK_MONOTONIC), logged = 0;
     for (int index = 0, count = find_possible_callers(callers); index < count; index++) {
@@ -75,10 +78,16 @@ static bool log_native_sample(struct thread *worker, int64_t weight_ns) {
 
 bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
     if (thread->meter.is_switching) return false;
+    /* The meter's call sets the rate, not the context's. The samples that divide a meter's time then weigh alike. */
+    uint64_t call = thread->meter.is_running ? thread->meter.call : 0;
+    struct thinning thinning = cpu_thinning(call, &thread->thinning_phase);
+    if (may_have_spans && thinning.period_ns && is_in_span(thread->state)) thinning.period_ns = 0;
+    weight_ns = thinned_weight(thinning, samples_twice ? weight_ns / 2 : weight_ns);
+    if (!weight_ns) return true;
     struct event *event = log_stack(EVENT_CPU, thread->tid, thread->state, READ_SAFELY);
     if (!event) return false;
-    event->reference = thread->meter.is_running ? thread->meter.call : 0;
-    event->count = samples_twice ? weight_ns / 2 : weight_ns;
+    event->reference = call;
+    event->count = weight_ns;
     event->detail = thread->state && thread->state == collecting_state;
     return true;
 }
@@ -86,6 +95,7 @@ bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
 static void log_sample(struct thread *thread) {
     PyThreadState *state = PyGILState_GetThisThreadState();
     if (state != thread->state) set_thread_state(thread, state);
+    thread->active_at = read_clock(CLOCK_MONOTONIC);
     int64_t weight_ns = thread->ticks * tick_ns;
     bool is_python = state || thread == this_thread(); /* a Python thread has no state while it exits */
     bool is_logged = is_python ? log_cpu_sample(thread, weight_ns) : log_native_sample(thread, weight_ns);
@@ -124,14 +134,17 @@ static void on_timer(int number, siginfo_t *info, void *context) {
     errno = saved_errno;
 }
 
-/* A process that is mostly idle can afford more samples per CPU second, and needs them to be accurate. */
+/* A process that is mostly idle can afford more samples per CPU second, and needs them to be accurate. A
+ * budget has a floor instead, which all workers share. */
 void set_cpu_utilization(double cores) {
-    mean_stride = ticks_per_period * Py_MAX(MIN_STRIDE_SHARE, Py_MIN(cores / BUSY_UTILIZATION, 1.0));
+    double share = is_budgeted ? 1 : Py_MAX(MIN_STRIDE_SHARE, Py_MIN(cores / BUSY_UTILIZATION, 1.0));
+    mean_stride = ticks_per_period * share;
 }
 
 bool cpu_start(int64_t period_ns) {
     if (!timers_start(on_timer)) return false;
     ticks_per_period = (double)period_ns / (double)tick_ns;
+    refresh_budget(); /* a fork does not inherit its parent's */
     set_cpu_utilization(0);
     return true;
 }

@@ -1,10 +1,19 @@
 /* Samples the exceptions that `sys.monitoring` reports. */
 #include "exceptions.h"
 
+#include "budget.h"
 #include "counted.h"
 #include "stacks.h"
 
-static struct budget budget = {.free = 4};
+enum { FREE_EXCEPTIONS = 4, CLASS_BITS = 8 };
+
+/* With the few samples of a budgeted process, a frequent class would hide a rare one, so each is counted separately. */
+static struct budget *budget_of(PyObject *exception) {
+    static struct budget budgets[1 << CLASS_BITS];
+    struct budget *budget = &budgets[is_budgeted ? hash_bits((uintptr_t)Py_TYPE(exception), CLASS_BITS) : 0];
+    budget->free = FREE_EXCEPTIONS;
+    return budget;
+}
 
 /* `sys.monitoring` reports an exception again in each frame that it passes through. */
 static bool is_raised_here(PyObject *exception) {
@@ -19,7 +28,7 @@ static bool is_raised_here(PyObject *exception) {
 
 void record_exception(PyObject *exception) {
     if (!is_recording || !is_raised_here(exception)) return;
-    double weight = sample_weight(&budget, 0);
+    double weight = sample_weight(budget_of(exception), 0);
     if (!weight) return;
     PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");
     PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : NULL;

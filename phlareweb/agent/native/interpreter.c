@@ -7,7 +7,7 @@
 
 enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
 enum { STATUS_ACTIVE = 0x10, MAX_GENERATOR_FRAME = 128 };
-enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 8 };
+enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 16 };
 
 struct layout layout;
 struct python_api python;
@@ -54,8 +54,8 @@ static inline bool peek_around(uintptr_t address, void *target, size_t size, siz
 
 bool peek(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, 0, READ_AHEAD); }
 
-/* A frame's callers are mostly right below it. */
-bool peek_frame(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, PAGE, 0); }
+/* A frame's callers are mostly right below it. Since Python 3.12, some are above it on the C stack. */
+bool peek_frame(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, PAGE, PAGE); }
 
 static uintptr_t peek_word(uintptr_t address) {
     uintptr_t word;

@@ -4,6 +4,7 @@
 
 #define SPAN_SIZE 24
 #define MAX_RUNNING_CALLS 25000
+#define MAX_PLANNED_HANDLERS 256
 /* Set in `event.labels` if the call began inside that block, so that the labels of the call take precedence. */
 #define ENCLOSES_CALL ((uint32_t)1 << 31)
 
@@ -39,6 +40,15 @@ struct call_slot {
     int64_t start_ns, nested_ns;
 };
 
+/* The reader writes this, without a lock. `decoding/budget.py` documents the fields. */
+struct sampling_plan {
+    _Atomic int64_t is_active, other_cpu_period_ns;
+    struct handler_plan {
+        _Atomic int64_t labels; /* 0 ends the list */
+        _Atomic int64_t cpu_period_ns, wall_period_ns, slow_after_ns;
+    } handlers[MAX_PLANNED_HANDLERS];
+};
+
 /* The beginning of the shared memory. `decoding/ring.py` has the same layout. */
 struct log_header {
     _Atomic uint64_t written, read; /* bytes since the start */
@@ -46,6 +56,8 @@ struct log_header {
     _Atomic uint64_t fatal_signal, is_delivered; /* the reader sets the second once it has uploaded a crash */
     _Atomic uint64_t call_slots;                 /* slots in use are below this index */
     struct call_slot calls[MAX_RUNNING_CALLS];
+    _Atomic int64_t sampler_cpu_ns; /* used by the profiler's threads since the log was opened */
+    struct sampling_plan plan;
 };
 
 extern struct log_header *log_header; /* NULL while the log is closed; changes only under the lock */

@@ -11,6 +11,7 @@
  */
 #include "missed.h"
 
+#include "budget.h"
 #include "cpu.h"
 #include "interpreter.h"
 
@@ -87,6 +88,6 @@ int64_t poll_missed_threads(int64_t now, bool may_be_crowded) {
         if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now, may_be_crowded);
         if (now < polling_until) sample_missed_time(thread);
     }
-    interval_ns = POLL_NS * (1 + active / THREADS_PER_POLL);
+    interval_ns = (is_budgeted ? BUDGETED_POLL_NS : POLL_NS) * (1 + active / THREADS_PER_POLL);
     return now < polling_until ? interval_ns : NEVER;
 }

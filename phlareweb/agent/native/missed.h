@@ -2,6 +2,8 @@
 
 #include "system.h"
 
+#define BUDGETED_POLL_NS (20 * MILLISECOND) /* the mean time between two polls, under a budget */
+
 /* Only the sampling thread calls these. */
 void start_polling(int64_t now);
 void sample_twice_until(int64_t end);

@@ -1,4 +1,5 @@
 /* The module `phlareweb.agent._native`. `_native.pyi` documents its functions. */
+#include "budget.h"
 #include "calls.h"
 #include "cpu.h"
 #include "crowding.h"
@@ -8,6 +9,7 @@
 #include "exits.h"
 #include "locks.h"
 #include "memory.h"
+#include "pprof.h"
 #include "queries.h"
 #include "scheduler.h"
 #include "stacks.h"
@@ -173,6 +175,13 @@ FUNCTION(stop) {
     stop_recording();
     return Py_NewRef(Py_None);
 }
+
+FUNCTION(expect_spans) {
+    may_have_spans = true;
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(encode_tables) { return encode_tables(arguments); }
 
 FUNCTION(count_threads) { return PyLong_FromLong(sampling_thread.exists + task_thread.exists); }
 
@@ -352,6 +361,8 @@ static PyMethodDef methods[] = {
     METHOD(start, METH_VARARGS),
     METHOD(flush, METH_NOARGS),
     METHOD(stop, METH_NOARGS),
+    METHOD(expect_spans, METH_NOARGS),
+    METHOD(encode_tables, METH_VARARGS),
     METHOD(count_threads, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
     METHOD(name_thread, METH_VARARGS),

@@ -7,6 +7,7 @@
  */
 #include "stacks.h"
 
+#include "budget.h"
 #include "definitions.h"
 
 #include <sys/uio.h>
@@ -20,6 +21,8 @@ enum { FUNCTION_SLOTS = 1 << 13, INTERVALS_PER_RESET = 60 };
 /* Reading the code objects is most of the cost of a sample. A function that has existed for this many intervals is
  * unlikely to be freed, so its code object is read only once per interval. */
 enum { LONG_LIVED_INTERVALS = 2 };
+/* Under a budget, this many intervals count as one. Each of the few samples would otherwise read all its code. */
+enum { BUDGETED_INTERVALS = 10 };
 
 /* As in `decoding/symbols.py`. */
 #define SITE_MARKER UINT32_MAX
@@ -220,10 +223,25 @@ struct call_identity log_call_labels(struct call_identity call) {
     return (struct call_identity){call.id, log_definition(call.labels), log_definition(call.outer_labels)};
 }
 
+/* Copies the `bytes` object with the ids of the context's span. Returns false if it has no sampled span. */
+static bool peek_span(uintptr_t context, char span[BYTES_DATA + SPAN_SIZE]) {
+    static const char no_span[SPAN_SIZE];
+    bool is_found = peek(peek_variable(context, span_variable), span, BYTES_DATA + SPAN_SIZE) &&
+                    word_at(span, OBJECT_SIZE) == SPAN_SIZE && word_at(span, OBJECT_TYPE) == (uintptr_t)&PyBytes_Type &&
+                    memcmp(span + BYTES_DATA, no_span, SPAN_SIZE) != 0;
+    if (is_found && !has_spans) has_spans = true;
+    return is_found;
+}
+
+bool is_in_span(PyThreadState *state) {
+    char span[BYTES_DATA + SPAN_SIZE];
+    begin_peeking(READ_SAFELY);
+    return peek_span(peek_context(state), span);
+}
+
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context) {
     char span[BYTES_DATA + SPAN_SIZE];
-    bool has_span = peek(peek_variable(context, span_variable), span, sizeof span) &&
-                    word_at(span, OBJECT_SIZE) == SPAN_SIZE && word_at(span, OBJECT_TYPE) == (uintptr_t)&PyBytes_Type;
+    bool has_span = peek_span(context, span);
     uintptr_t block = peek_variable(context, labels_variable);
     struct call_head head = peek_call(context);
     struct call_identity call = log_call_labels(head.identity);
@@ -294,6 +312,8 @@ void stacks_reset(void) {
 
 /* Once per interval. Bounds how long generated code can be mistaken for earlier code with the same fingerprint. */
 void stacks_expire(void) {
+    static unsigned budgeted_intervals;
+    if (is_budgeted && ++budgeted_intervals % BUDGETED_INTERVALS) return;
     if (++intervals >= INTERVALS_PER_RESET) stacks_reset();
 }
 

@@ -52,6 +52,7 @@ void add_link(struct stack_link link); /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 uint64_t hash_of_sample(const struct event *event); /* of its labels and stack, which must be the one read last */
 
+bool is_in_span(PyThreadState *state); /* which may be NULL or belong to another thread */
 struct call_head peek_call(uintptr_t context); /* zeros if no call is running */
 struct call_identity log_call_labels(struct call_identity call); /* returns the value for `event.call` */
 bool log_string(enum event_kind kind, uintptr_t string); /* 0 is the empty string */

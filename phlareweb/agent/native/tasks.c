@@ -5,6 +5,7 @@
  */
 #include "tasks.h"
 
+#include "budget.h"
 #include "queries.h"
 #include "stacks.h"
 #include "stalls.h"
@@ -13,6 +14,7 @@
 #define MAX_TASKS 50
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
+#define BACKGROUND_PAUSE_NS SECOND /* under a budget, between two samples of the tasks outside calls */
 #define MAX_BUSY_CALLS 512
 #define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
@@ -30,8 +32,9 @@ static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost fi
 static atomic_bool has_state, has_greenlets;
 
 static struct {
-    int64_t at, elapsed_ns;
-    int64_t dozed_ns; /* the part of `elapsed_ns` whose cycles were skipped, and in which no call ran */
+    int64_t at, background_at;           /* the last cycle, and the last that sampled the tasks outside calls */
+    int64_t call_weight_ns, other_weight_ns; /* of a task in a call and outside; 0 if this cycle skips them */
+    int64_t dozed_ns; /* the time since the previous cycle in which cycles were skipped and no call ran */
     uint64_t tasks, stride;
     uint64_t stacks_hash; /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
@@ -130,6 +133,7 @@ static bool is_chosen(PyObject *task, PyObject *context) {
     begin_peeking(READ_DIRECTLY);
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
+    if (!(call ? cycle.call_weight_ns : cycle.other_weight_ns)) return false;
     if (hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride) return false;
     for (int index = 0; call && index < cycle.busy_count; index++)
         if (cycle.busy_calls[index] == call) return false;
@@ -141,7 +145,7 @@ static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
     if (!event) return;
     if (!event->call.id) cycle.stacks_hash += hash_of_sample(event);
-    event->value = (cycle.elapsed_ns - (event->call.id ? cycle.dozed_ns : 0)) * (int64_t)cycle.stride;
+    event->value = (event->call.id ? cycle.call_weight_ns : cycle.other_weight_ns) * (int64_t)cycle.stride;
     event->count = (int64_t)cycle.stride;
     event->reference = (uint64_t)cycle.at;
     event->detail = waits_for_tasks;
@@ -231,7 +235,8 @@ static void for_each_task(void (*function)(PyObject *)) {
 static void find_busy_calls(void) {
     log_lock();
     FOR_EACH_THREAD(thread) {
-        bool may_be_busy = thread->meter.is_running || thread->wall.has_call || cycle.at - thread->active_at < SECOND;
+        bool may_be_busy = thread->meter.is_running || thread->wall.has_call || runs_loop(thread->state) ||
+                           cycle.at - thread->active_at < SECOND;
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
         uint64_t call = peek_call(peek_context(thread->state)).identity.id;
@@ -240,12 +245,26 @@ static void find_busy_calls(void) {
     log_unlock();
 }
 
-static void run_cycle(PyThreadState *state) {
-    int64_t now = read_clock(CLOCK_MONOTONIC);
-    cycle.elapsed_ns = now - cycle.at;
+static void begin_cycle(int64_t now) {
+    cycle.call_weight_ns = now - cycle.at - cycle.dozed_ns;
+    cycle.other_weight_ns = now - cycle.background_at;
+    if (is_budgeted) {
+        log_lock();
+        cycle.call_weight_ns = wall_weight_of_calls(SAMPLER_TASKS, cycle.call_weight_ns);
+        log_unlock();
+        if (cycle.other_weight_ns < BACKGROUND_PAUSE_NS) cycle.other_weight_ns = 0;
+    }
+    if (cycle.other_weight_ns) {
+        cycle.background_at = now;
+        cycle.stacks_hash = 0;
+    }
     cycle.at = now;
-    cycle.tasks = cycle.stacks_hash = cycle.busy_count = 0;
-    if (!has_greenlets && !has_loops()) return;
+    cycle.tasks = cycle.busy_count = 0;
+}
+
+static void run_cycle(PyThreadState *state) {
+    begin_cycle(read_clock(CLOCK_MONOTONIC));
+    if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_greenlets || has_loops())) return;
     find_busy_calls(); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
     find_busy_calls();
@@ -279,7 +298,7 @@ static void *sample_until_stopped(void *unused) {
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
     if (!state) return NULL;
-    int64_t idle_since = cycle.at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
+    int64_t idle_since = cycle.at = cycle.background_at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
     for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_ns);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);

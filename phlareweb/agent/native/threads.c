@@ -66,6 +66,7 @@ bool update_cpu_clock(struct thread *thread, int64_t now) {
         thread->unreported_ns += used_ns;
         thread->active_at = now;
         explained_ns += used_ns;
+        if (thread->is_profiler && log_header) log_header->sampler_cpu_ns += used_ns;
     }
     return used_ns >= 0;
 }

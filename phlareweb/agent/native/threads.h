@@ -15,6 +15,7 @@ struct thread {
     int ticks, stride; /* ticks since the last CPU sample, and between two samples */
     int64_t ticked_ns; /* its tick clock at the last timer signal */
     int64_t samples;
+    double thinning_phase; /* of its CPU samples outside calls */
     struct tick_audit {
         int64_t cpu_ns, ticked_ns; /* both clocks at the last comparison */
         int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */

@@ -12,6 +12,7 @@ from phlareweb.agent.decoding.attribution import (
     CpuAttribution,
     PossibleCaller,
 )
+from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.profiles import Samples
 from phlareweb.agent.schemas import SampleKey
 
@@ -28,7 +29,7 @@ def milliseconds(samples: Samples) -> dict[str, float]:
 
 
 def test_each_thread_has_its_own_total_however_often_it_was_sampled() -> None:
-    cpu = CpuAttribution()
+    cpu = CpuAttribution(StackPool())
     cpu.add_sample(1, key("render"), 3)
     cpu.add_sample(1, key("parse"), 1)
     cpu.add_sample(2, key("hash"), 1)
@@ -39,7 +40,7 @@ def test_each_thread_has_its_own_total_however_often_it_was_sampled() -> None:
 
 
 def test_time_without_a_sample_waits_for_the_next_one() -> None:
-    cpu = CpuAttribution()
+    cpu = CpuAttribution(StackPool())
     cpu.add_time(1, 3 * MS)
     assert cpu.take(NAMES, is_last=False) == {}
 
@@ -49,7 +50,7 @@ def test_time_without_a_sample_waits_for_the_next_one() -> None:
 
 
 def test_time_of_a_thread_without_recent_samples_goes_to_the_not_sampled_frame() -> None:
-    cpu = CpuAttribution()
+    cpu = CpuAttribution(StackPool())
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, MS)
     cpu.take(NAMES, is_last=False)
@@ -59,7 +60,7 @@ def test_time_of_a_thread_without_recent_samples_goes_to_the_not_sampled_frame()
 
 
 def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() -> None:
-    cpu = CpuAttribution()
+    cpu = CpuAttribution(StackPool())
     cpu.add_sample(1, key("handle"), 1)
     for thread in range(1, 11):
         cpu.add_time(thread, MS, has_ended=True)
@@ -69,8 +70,14 @@ def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() ->
     assert milliseconds(cpu.take(NAMES, is_last=False)) == {"handle": 10, "export": 100}
 
 
+def carried(cpu: CpuAttribution, stacks: StackPool, due: list | None) -> dict:
+    cpu.submit_carried(profile := {}, due)
+    stacks.settle()
+    return profile
+
+
 def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() -> None:
-    cpu, cart, ping = CpuAttribution(), (("route", "/cart"),), (("route", "/ping"),)
+    cpu, cart, ping = CpuAttribution(stacks := StackPool()), (("route", "/cart"),), (("route", "/ping"),)
     cpu.add_sample(1, key("poll"), 9)
     cpu.add_sample(1, key("cart"), 1, cart)
     cpu.add_time(1, 2 * MS)
@@ -79,12 +86,12 @@ def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() 
     cpu.add_time(2, MS, meter=ping)
     assert milliseconds(cpu.take(NAMES, is_last=False)) == {"poll": 2, "cart": 6}
 
-    ((stack, labels), values), *others = cpu.take(NAMES, is_last=True).items()
+    ((stack, labels), values), *others = carried(cpu, stacks, None).items()
     assert (stack[0][0], dict(labels)["route"], values[0], others) == ("[not sampled]", "/ping", MS, [])
 
 
 def test_carried_time_of_a_route_follows_its_earlier_samples_but_not_their_spans() -> None:
-    cpu, cart, ping = CpuAttribution(), (("route", "/cart"),), (("route", "/ping"),)
+    cpu, cart, ping = CpuAttribution(stacks := StackPool()), (("route", "/cart"),), (("route", "/ping"),)
     stack = key("view")[0]
     cpu.add_sample(1, (stack, (*cart, ("span_id", "1"))), 4, cart)
     cpu.add_time(1, 5 * MS, meter=cart)
@@ -93,12 +100,12 @@ def test_carried_time_of_a_route_follows_its_earlier_samples_but_not_their_spans
     cpu.add_time(1, MS, meter=ping)
 
     assert cpu.take(NAMES, is_last=False) == {}
-    assert cpu.take_carried([cart]) == {(stack, cart): [2 * MS, 0]}
-    assert milliseconds(cpu.take_carried([cart, ping])) == {"[not sampled]": 1}
+    assert carried(cpu, stacks, [cart]) == {(stack, cart): [2 * MS, 0]}
+    assert milliseconds(carried(cpu, stacks, [cart, ping])) == {"[not sampled]": 1}
 
 
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
-    cpu = CpuAttribution()
+    cpu = CpuAttribution(StackPool())
     cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
     cpu.add_time(200, 10 * MS)
     cpu.add_time(UNKNOWN_THREADS, 30 * MS)
@@ -109,7 +116,7 @@ def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> N
 
 
 def test_the_total_is_exact_for_any_order_of_events() -> None:
-    rng, cpu = random.Random(5), CpuAttribution()
+    rng, cpu = random.Random(5), CpuAttribution(stacks := StackPool())
     counted = reported = 0
     for step in range(5000):
         thread, meter = rng.randrange(12), rng.choice([(), (("route", "/a"),), (("route", "/b"),)])
@@ -119,6 +126,8 @@ def test_the_total_is_exact_for_any_order_of_events() -> None:
         cpu.add_time(thread, cpu_ns, not meter and rng.random() < 0.2, meter)
         if rng.random() < 0.05 or step == 4999:
             reported += sum(values[0] for values in cpu.take(NAMES, is_last=step == 4999).values())
+            reported += sum(values[0] for values in carried(cpu, stacks, None if step == 4999 else [meter]).values())
+            cpu.is_budgeted = rng.random() < 0.5
 
     assert reported == counted
 

@@ -21,8 +21,10 @@ from hypothesis import strategies as st
 from phlareweb.agent import schemas
 from phlareweb.agent.decoding import events
 from phlareweb.agent.decoding.aggregator import MAX_WAITING_INTERVALS, EventAggregator
+from phlareweb.agent.decoding.budget import StackBudget
 from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.decoding.ring import HEADER_SIZE, CallSlot, RingReader
+from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile
@@ -88,7 +90,7 @@ def random_log(rng: Random) -> tuple[list[bytes], Counter[tuple[str, str]], int]
 
 def profiles_of(*parts: bytes) -> list[ProcessProfile]:
     """Feed the parts, with an upload after each."""
-    aggregator, profiles = EventAggregator(SETTINGS, Random(1).randbytes), []
+    aggregator, profiles = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10), StackPool()), []
     for part in parts:
         aggregator.feed(part)
         profiles += aggregator.take()
@@ -106,7 +108,7 @@ def by_route(profiles: list[ProcessProfile], *names: str) -> Counter[tuple[str, 
 
 def test_an_upload_has_the_cpu_time_of_its_calls_even_without_a_sample() -> None:
     """Each of many workers serves a route rarely, so time that waited for the next sample would be missing."""
-    aggregator, uploads = EventAggregator(SETTINGS, Random(1).randbytes), []
+    aggregator, uploads = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10), StackPool()), []
     aggregator.feed(b"".join(PREAMBLE))
     for second in (1, 2, 3):
         call = event(events.CALL, thread=1, call=second, call_labels=2, value=5 * MS, weight=second * MS)
@@ -189,7 +191,7 @@ def test_a_damaged_header_gives_a_notice_or_valid_profiles(rng: Random) -> None:
     with tempfile.TemporaryFile() as file:
         file.write(sum(map(len, log)).to_bytes(HEADER_SIZE, "little") + b"".join(log))
         file.flush()
-        profiles = EventLog(os.dup(file.fileno()), SETTINGS, notices.append).take_last(10)
+        profiles = EventLog(os.dup(file.fileno()), SETTINGS, notices.append, StackBudget(10), StackPool()).take_last(10)
 
     assert [encode_pprof(one) for one in profiles] or notices
 
@@ -250,7 +252,7 @@ def finished_costs(profiles: list[ProcessProfile]) -> list[int]:
 
 
 def test_the_work_of_a_call_enters_the_means_when_it_ends_and_not_before() -> None:
-    aggregator = EventAggregator(SETTINGS, Random(1).randbytes)
+    aggregator = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10), StackPool())
     aggregator.feed(b"".join(PREAMBLE) + long_call(1, 20))
     while_running = aggregator.take()
     aggregator.feed(event(events.CALL, thread=1, call=1, call_labels=2, value=20_000 * MS))
@@ -262,7 +264,7 @@ def test_the_work_of_a_call_enters_the_means_when_it_ends_and_not_before() -> No
 
 
 def test_calls_that_are_cut_off_count_with_their_age_and_the_stack_of_the_innermost() -> None:
-    aggregator = EventAggregator(SETTINGS, Random(1).randbytes)
+    aggregator = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10), StackPool())
     aggregator.feed(b"".join(PREAMBLE) + long_call(2, 20))
     slots = [CallSlot(1, 3, 0, 0, 0, 0), CallSlot(2, 2, 0, 1, 10**9, 0), CallSlot(3, 0, 0, 0, 0, 0)]
 

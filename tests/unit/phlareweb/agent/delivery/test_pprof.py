@@ -8,6 +8,7 @@ from ingest.api.proto import profile_pb2, push_pb2
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
+from tests.integration.agent.programs import encoders
 
 
 def test_protobuf_reads_what_was_encoded() -> None:
@@ -47,3 +48,7 @@ def test_system_names_tell_functions_apart_and_only_the_application_has_a_mappin
     assert functions == [("execute", ""), ("total", "source:1"), ("total", "")]
     assert [one.mapping_id for one in profile.location] == [0, mapping.id, mapping.id]
     assert (strings[mapping.filename], mapping.has_functions) == (APPLICATION_MAPPING, True)
+
+
+def test_the_extension_encodes_like_python() -> None:
+    encoders.compare_encoders()
