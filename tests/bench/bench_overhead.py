@@ -1,9 +1,13 @@
-"""What profilers add to the CPU time per request of any WSGI application, at a third of its capacity:
+"""What profilers add to the CPU time per request of a web application, at a third of its capacity:
 ``make bench ARGS="overhead --gunicorn /site/venv/bin/gunicorn --folder /site --paths paths.txt mysite.wsgi"``.
 
-One client sends each request to three instances in turn: one without a profiler, one under ``phlare run``, and one with
-another profiler, which must be installed beside the application. The uploader's CPU time is included. The default is
-the fleet's Django application.
+A *start* runs three instances, and one client sends each request to all of them in random order. The first has no
+profiler. In the comparisons ``default`` and ``source`` (``--source --sql``), the second runs under ``phlare run``, and
+the third under that of ``--baseline``, or again without a profiler, which shows the noise. In ``peers``, they run
+pyroscope-io and ddtrace, which must be installed beside the application. The uploader's CPU time is included.
+
+Each start is measured in its first minute. It then ages while the next ones are measured, and is measured again in its
+steady state. That takes about two minutes per start and comparison. The default is the fleet's Django application.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -26,94 +30,151 @@ import psutil
 
 from tests.bench.bench_agent import OTHER_PROFILERS, PHLARE, discarding_server, uploader_of
 from tests.bench.bench_end_to_end import show
+from tests.bench.profiler_cpu import (
+    SAMPLERS,
+    SETTLING_SECONDS,
+    STEADY,
+    UPLOADER,
+    YOUNG,
+    cpu_seconds,
+    phlare_of,
+    wait_for_warm_up,
+)
 from tests.bench.size import sized
+from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import clean_environment
 
-_PLAIN, _UPLOADER = "", "its uploader"
-_WARM_UP_SECONDS = sized(15, 0)
+_PLAIN, _CONTROL, _BASELINE = "plain", "no profiler", "the baseline"
+_COMPARISONS = ("default", "source", "peers")
+#: Code is still being loaded during this time.
+_LOADING_SECONDS = sized(10, 0)
+_DDTRACE_UPLOAD_SECONDS = sized(60, 1)
+
+#: The CPU seconds per request, by instance and by part.
+_Measurement = dict[str, Counter[str]]
 
 
 class _Instance(NamedTuple):
     url: str
     master: psutil.Process
+    has_uploader: bool
+
+    def cpu_seconds(self) -> Counter[str]:
+        family = [self.master, *self.master.children(recursive=True)]
+        return cpu_seconds(family, uploader_of(self.master) if self.has_uploader else None)
+
+
+class _Start:
+    """Instances that get the same requests."""
+
+    def __init__(self, instances: dict[str, _Instance], paths: list[str], seed: int) -> None:
+        self._instances, self._paths, self._rng = instances, paths, random.Random(seed)
+        self.send(0)  # the first response waits for the start
+        self.started = time.monotonic()
+
+    def send(self, seconds: float) -> int:
+        """Return how many requests each instance has served, which is at least one."""
+        requests, end = 0, time.monotonic() + seconds
+        while not requests or time.monotonic() < end:
+            path = self._rng.choice(self._paths)
+            for instance in self._rng.sample(list(self._instances.values()), len(self._instances)):
+                with urllib.request.urlopen(instance.url + path, timeout=120) as response:
+                    response.read()
+            requests += 1
+        return requests
+
+    def measure(self, unmeasured_seconds: float, seconds: float) -> _Measurement:
+        self.send(unmeasured_seconds)
+        before = {name: instance.cpu_seconds() for name, instance in self._instances.items()}
+        requests = self.send(seconds)
+        used = {name: instance.cpu_seconds() - before[name] for name, instance in self._instances.items()}
+        return {name: Counter({part: parts[part] / requests for part in parts}) for name, parts in used.items()}
 
 
 @contextmanager
-def _served(options: argparse.Namespace, profiler: str, profiles_to: str) -> Iterator[_Instance]:
+def _served(options: argparse.Namespace, comparison: str, profiler: str, url: str, seed: int) -> Iterator[_Instance]:
     with socket.create_server(("127.0.0.1", 0)) as listener, tempfile.TemporaryDirectory() as home:
-        start = OTHER_PROFILERS.get(profiler, "").format(url=profiles_to)
+        start = OTHER_PROFILERS.get(profiler, "").format(url=url)
         (config := Path(home, "config.py")).write_text(f"def post_fork(server, worker): exec({start!r})", "utf-8")
         command = [options.gunicorn, f"--config={config}", f"--bind=fd://{listener.fileno()}", "--log-level=warning"]
-        if profiler == PHLARE:
-            command[:0] = [Path(sys.executable).with_name("phlare"), "run", f"--url={profiles_to}", "--"]
+        command += [f"--worker-class={options.worker_class}", "--timeout=120", options.application]
+        if has_uploader := profiler in (PHLARE, _BASELINE):
+            phlare = phlare_of(options.baseline if profiler == _BASELINE else None)
+            flags = ["--source", "--sql"] if comparison == "source" else []
+            command = [phlare, "run", f"--url={url}", *flags, "--", *command]
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
-        environment |= {"HOME": home, "PYTHONHASHSEED": "1"}
+        environment |= {"HOME": home, "PYTHONHASHSEED": str(seed)}
         if options.folder is None:  # the fleet's application creates its database in the working directory
             environment |= {"PYTHONPATH": str(Path(__file__).with_name("fleet")), "TRACING": "0"}
-        command.append(options.application)
         with psutil.Popen(command, cwd=options.folder or home, env=environment, pass_fds=[listener.fileno()]) as master:
             try:
-                yield _Instance(f"http://127.0.0.1:{listener.getsockname()[1]}", master)
+                yield _Instance(f"http://127.0.0.1:{listener.getsockname()[1]}", master, has_uploader)
             finally:
                 master.terminate()
 
 
-def _send(instances: list[_Instance], paths: list[str], seconds: float, rng: random.Random) -> int:
-    """Return how many requests each instance has served, which is at least one."""
-    requests, end = 0, time.monotonic() + seconds
-    while not requests or time.monotonic() < end:
-        path = rng.choice(paths)
-        for instance in rng.sample(instances, len(instances)):
-            with urllib.request.urlopen(instance.url + path, timeout=120) as response:
-                response.read()
-        requests += 1
-    return requests
-
-
-def _cpu_seconds(instances: dict[str, _Instance]) -> dict[str, float]:
-    families = {name: [master, *master.children(recursive=True)] for name, (_, master) in instances.items()}
-    families[_UPLOADER] = [uploader_of(instances[PHLARE].master)]
-    families[PHLARE] += families[_UPLOADER]
-    return {name: sum(sum(process.cpu_times()[:2]) for process in family) for name, family in families.items()}
-
-
-def _one_start(options: argparse.Namespace, other: str, profiles_to: str, rng: random.Random) -> dict[str, float]:
-    """Return the CPU seconds per request, by profiler."""
-    paths = options.paths.read_text("utf-8").split() if options.paths else [f"/shelves/{n}/{n}/" for n in range(50)]
+def _compare(options: argparse.Namespace, comparison: str, paths: list[str], url: str) -> None:
+    profilers = OTHER_PROFILERS if comparison == "peers" else (PHLARE, _BASELINE if options.baseline else _CONTROL)
+    ageing, young, steady = [], [], []
     with ExitStack() as running:
-        instances = {
-            name: running.enter_context(_served(options, name, profiles_to)) for name in (_PLAIN, PHLARE, other)
-        }
-        for seconds in (0, _WARM_UP_SECONDS):  # the first response waits for the start
-            _send(list(instances.values()), paths, seconds, rng)
-        before = _cpu_seconds(instances)
-        requests = _send(list(instances.values()), paths, options.seconds, rng)
-        return {name: (used - before[name]) / requests for name, used in _cpu_seconds(instances).items()}
+        for seed in range(1, options.starts + 1):
+            names = (_PLAIN, *profilers)
+            instances = {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in names}
+            start = _Start(instances, paths, seed)
+            if comparison == "peers":  # they have no warm-up, and would use CPU time while they wait
+                steady.append(start.measure(_LOADING_SECONDS, _DDTRACE_UPLOAD_SECONDS))
+                running.close()
+            else:
+                young.append(start.measure(_LOADING_SECONDS, options.seconds))
+                ageing.append(start)
+        if young:
+            _report(comparison, YOUNG, young)
+        for start in ageing:
+            wait_for_warm_up(start.started)
+            steady.append(start.measure(SETTLING_SECONDS, options.seconds))
+    _report(comparison, STEADY, steady)
+
+
+def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
+    title, means = f"{comparison}, {phase}", {}
+    plain_ms = 1000 * statistics.mean(start[_PLAIN].total() for start in starts)
+    show(f"{title}: CPU time per request without a profiler", plain_ms, "ms")
+    for name in [name for name in starts[0] if name != _PLAIN]:
+        added = [100 * (start[name].total() / start[_PLAIN].total() - 1) for start in starts]
+        notes = ["starts: " + " ".join(f"{percent:.1f}" for percent in added)]
+        if len(added) > 1:
+            notes.append(f"standard error {statistics.stdev(added) / len(added) ** 0.5:.1f}")
+        for part in (SAMPLERS, UPLOADER):
+            if share := statistics.mean(start[name][part] / start[_PLAIN].total() for start in starts):
+                notes.append(f"{part} {100 * share:.2f}")
+        means[name] = statistics.mean(added)
+        show(f"{title}: added by {name}", means[name], "%", note="; ".join(notes))
+    if _BASELINE in means:
+        show(f"{title}: overhead relative to the baseline", means[PHLARE] / means[_BASELINE], "x")
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("application", nargs="?", default="store_app")
+    parser.add_argument("--asyncio", action="store_true", help="measure a FastAPI application with PostgreSQL")
     parser.add_argument("--gunicorn", default=Path(sys.executable).with_name("gunicorn"))
+    parser.add_argument("--worker-class", default="sync")
     parser.add_argument("--folder", help="the application's working directory")
     parser.add_argument("--paths", type=Path, help="a file with the paths to request, one per line")
     parser.add_argument("--env", action="append", default=[], metavar="NAME=VALUE")
-    parser.add_argument("--starts", type=int, default=sized(3, 1), help="per other profiler")
-    parser.add_argument("--seconds", type=int, default=sized(60, 1), help="per start; ddtrace uploads once per minute")
-    options, rng = parser.parse_args(), random.Random(1)
-    added: defaultdict[str, list[float]] = defaultdict(list)
-    plain_ms = []
-    with discarding_server() as profiles_to:
-        for other in [*OTHER_PROFILERS] * options.starts:
-            seconds = _one_start(options, other, profiles_to, rng)
-            plain = seconds.pop(_PLAIN)
-            plain_ms.append(1000 * plain)
-            for name, used in seconds.items():
-                added[name].append(100 * (used / plain - (name != _UPLOADER)))
-    show("CPU time per request without a profiler", statistics.mean(plain_ms), "ms")
-    for name, shares in added.items():
-        note = f"from {min(shares):.1f} to {max(shares):.1f}"
-        show(f"added by {name}", statistics.mean(shares), "%", "<= 3" if name == PHLARE else "", note)
+    parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="another checkout, with its own .venv")
+    parser.add_argument("--only", action="append", choices=_COMPARISONS)
+    parser.add_argument("--starts", type=int, default=sized(6, 1), help="per comparison")
+    parser.add_argument("--seconds", type=int, default=sized(30, 1), help="per measurement; a multiple of 10")
+    options = parser.parse_args()
+    paths = options.paths.read_text("utf-8").split() if options.paths else [f"/shelves/{n}/{n}/" for n in range(50)]
+    with discarding_server() as url, ExitStack() as running:
+        if options.asyncio:
+            options.application, options.worker_class = "orders_app", "uvicorn.workers.UvicornWorker"
+            options.env.append(f"DATABASE_URL={running.enter_context(postgresql.running()).direct}")
+            paths = [f"/{kind}/{number}" for kind in ("orders", "customers") for number in range(50)]
+        for comparison in options.only or _COMPARISONS:
+            _compare(options, comparison, paths, url)
 
 
 if __name__ == "__main__":
