@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from email.utils import parsedate_to_datetime
@@ -17,10 +18,12 @@ from ingest.cli.context import Context, TokenType, server_options
 from ingest.cli.output import counted, print_json, printable
 from ingest.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from ingest.inbox.agents import IN_EACH_FORK
+from ingest.text.profiler_cost import COST_FRAMES, NOT_INCLUDED, describe_cost
 from phlareweb.host import local_servers
 
 SERVICE = "phlare-doctor"
 PROFILE_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+_COST_TYPE = "profiler_cost:used:nanoseconds::"
 #: How long to wait for a stored profile to appear in query results.
 VISIBLE_SECONDS = 10.0
 #: How long to wait for a block to reach the bucket after a flush.
@@ -126,6 +129,7 @@ def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
     yield from judge_data(response.document().get("findings", []) if response.status == 200 else [])
     response = server.request("GET", "/api/v1/limits/labels", [("partial", "true")])
     yield from judge_labels(response.document() if response.status == 200 else {})
+    yield from profiler_costs(server)
     yield from unseen_forks()
 
 
@@ -354,6 +358,22 @@ def judge_labels(document: Mapping[str, Any]) -> Iterator[CheckResult]:
             f"{row['service_name']}{senders} sends at least {row['min_values']} values of the label {row['label']}"
         )
         yield CheckResult("labels", CheckStatus.WARNING, message, document["advice"])
+
+
+def profiler_costs(server: Server) -> Iterator[CheckResult]:
+    """Yield what ``phlare run`` has cost in the last 15 minutes, for the services with the most CPU time."""
+    cpu_ns: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    query = {"query": "{}", "profile_type": _COST_TYPE, "from": "now-15m", "step": "1m", "group_by": "service_name"}
+    for frame in COST_FRAMES:
+        response = server.request("GET", "/api/v1/timeline", [*query.items(), ("function", frame)])
+        if response.status != 200:
+            return
+        for series in response.document().get("series", []):
+            cpu_ns[series["labels"].get("service_name", "")][frame] += int(sum(series["values"]))
+    shown = sorted(cpu_ns, key=lambda service: -cpu_ns[service].total())[:_SHOWN_SERVICES]
+    for service in shown:
+        message = f"{service}, last 15 minutes: {describe_cost(cpu_ns[service])}"
+        yield CheckResult("profiler", CheckStatus.NOTE, message, NOT_INCLUDED if service == shown[-1] else "")
 
 
 def unseen_forks() -> Iterator[CheckResult]:

@@ -18,8 +18,9 @@ from ingest.insights.service_stats.line_queries import read_heap, read_queries, 
 from ingest.insights.service_stats.services import with_calls
 from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
-from ingest.profiles.call_types import CALL_DURATION, QUERY_DURATION
+from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
 from ingest.profiles.process_state import RUNS
+from ingest.text.profiler_cost import NOT_INCLUDED, describe_cost
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
@@ -106,6 +107,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
         "has_untimed": not all(kind.has_latency for kind in scope.service.kinds().values()),
         "has_memory": scope.service.memory is not None,
         "main_type": kind,
+        "profiler_cost": _profiler_cost(scope),
     }
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
@@ -117,6 +119,15 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
         "costs": None if is_script else cost_table(scope),
         "table": table.of(read_shares(reader, scope.now, kind), before),
     }
+
+
+def _profiler_cost(scope: ServiceScope) -> str:
+    if PROFILER_COST not in scope.service.types.every:
+        return ""
+    sel = scope.now
+    [rows] = scope.page.process_state.rows(sel, [PROFILER_COST], (), step_ms=sel.end_ms - sel.start_ms + 1)
+    sentence = describe_cost({row.leaf: row.total for row in rows})
+    return f"{sentence} {NOT_INCLUDED}" if sentence else ""
 
 
 def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:

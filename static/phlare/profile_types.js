@@ -12,6 +12,7 @@ const TITLES = new Map(Object.entries({
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
   'call_failures:failures': 'Failed calls', 'call_durations:calls': 'Duration histogram (calls)', 'call_durations:duration': 'Duration histogram (time)', 'call_samples:calls': 'Recorded calls (count)',
   'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
+  'profiler_cost:used': 'Cost of the profiler',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'call_queue:queued': 'Queued calls', 'call_queue:wait': 'Time in the queue',
   'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',

@@ -15,6 +15,7 @@ import pytest
 
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
+from ingest.profiles.call_types import PROFILER_COST
 from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
@@ -86,6 +87,16 @@ def test_running_calls_are_shown_with_their_lines_even_if_none_has_finished(tmp_
     pay = document["running"][0]
     assert (document["calls"], pay["calls"], pay["stuck"], pay["age_seconds"]) == (5, 4, 3, 200)
     assert [(line["stack"]["line"]["line"], line["calls"]) for line in pay["lines"]] == [(12, 3), (15, 1)]
+
+
+def test_the_service_page_sums_the_cost_of_the_profiler(tmp_path: Path) -> None:
+    senders = [process(number).serve(-600, 0, steady(-600, 0)) for number in (0, 1)]
+    for sender, at, program_seconds in zip(senders, (-500, -100), (10, 90), strict=True):
+        for frame, seconds in (("[program]", program_seconds), ("[sampler threads]", 0.3), ("[uploader]", 0.7)):
+            sender.send(PROFILER_COST, at, (added(frame),), seconds * 10**9)
+    with site_with(tmp_path, *senders) as site:
+        cost = section(site.page("/service", service="shop"), "profiler-cost")
+    assert "2.0 s of CPU time, which adds 2.0 % to the service's (threads 0.6 %, uploader 1.4 %). This leaves" in cost
 
 
 def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path) -> None:

@@ -7,10 +7,13 @@ import json
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 
 import pytest
 
+from phlareweb.agent.delivery.pprof import encode_pprof
+from phlareweb.agent.delivery.worker_groups import WorkerGroup
 from tests.integration.cli.conftest import Run
 from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 
@@ -28,9 +31,26 @@ def test_every_check_passes_on_a_healthy_cluster(cluster: Cluster, phlare: Run) 
     assert ended.returncode == 0, ended.stdout + ended.stderr
     found = verdicts(ended.stdout)
     found.pop("this machine", None)  # other programs run here
+    found.pop("profiler", None)  # other tests profile programs
     found.pop("agents", None)  # notes about other tests' pushes, which appear over time
     assert set(found.values()) == {"ok"}
     assert "bucket" in found
+
+
+def test_doctor_says_what_the_profiler_costs(cluster: Cluster, phlare: Run) -> None:
+    group = WorkerGroup(upload_seconds=10, now_ns=time.time_ns() - 200 * 10**9)
+    group.budget.cpu_ns[()], group.sampler_ns, group.uploader_ns = 1000 * 10**9, 5 * 10**9, 15 * 10**9
+    [cost] = group.end_upload([], time.time_ns())
+    path = f"/api/v1/profiles?service_name=costly&__name__={cost.schema.name}"
+    assert cluster.request("POST", path, encode_pprof(cost))[0] == 200
+
+    notes = [
+        finding for finding in json.loads(phlare("doctor", "--json").stdout)["findings"] if finding["hop"] == "profiler"
+    ]
+
+    assert notes[0]["message"].startswith("costly, last 15 minutes")
+    assert "adds 2.0 % to the service's (threads 0.5 %, uploader 1.5 %)" in notes[0]["message"]
+    assert "leaves out" in notes[-1]["advice"]
 
 
 def test_doctor_can_run_again_immediately(phlare: Run) -> None:
