@@ -11,10 +11,11 @@ import os
 import signal
 import sys
 from functools import cache
-from typing import Any
+from typing import Any, NoReturn
 
 import structlog
 from celery import bootsteps
+from celery.worker.state import maybe_shutdown
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
@@ -27,6 +28,7 @@ from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.jit.warm_up import warm_up_core_once
 from ingest.storage.files.errors import NewerFormatError
 from ingest.wiring import operations, periodic, processes, queues, rules
+from ring.errors import NameInUseError
 
 log = structlog.get_logger(__name__)
 
@@ -46,6 +48,11 @@ def _signals() -> int:
 
 def _does_periodic_work(worker: Any) -> bool:
     return any(GENERAL_QUEUE.endswith(name) for name in worker.app.amqp.queues.consume_from)
+
+
+def _exit_as_duplicate(error: NameInUseError) -> NoReturn:
+    log.critical("ingester_name_in_use", error=str(error))
+    os._exit(1)  # during a shutdown, Celery would replace the exit code with 0
 
 
 class IngesterStep(bootsteps.StartStopStep):
@@ -82,13 +89,16 @@ class IngesterStep(bootsteps.StartStopStep):
 
     def start(self, parent: Any) -> None:
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
-        self._process = operations.ingester_process()
+        process = operations.ingester_process()
         self._pushes = operations.push_queues()
         try:
-            self._process.start(prepare=warm_up_core_once, settle=processes.freeze_loaded_objects)
+            process.start(warm_up_core_once, processes.freeze_loaded_objects, maybe_shutdown)
         except NewerFormatError as error:
             log.critical("newer_format", error=str(error))
             sys.exit(1)
+        except NameInUseError as error:
+            _exit_as_duplicate(error)
+        self._process = process
         self._tasks = operations.task_queue(parent.app.tasks)
         for queue in (*self._pushes, self._tasks):
             queue.start()
@@ -118,7 +128,10 @@ class IngesterStep(bootsteps.StartStopStep):
             queue.close()
         self._tasks, self._pushes = None, []
         if self._process is not None:
-            self._process.stop()
+            try:
+                self._process.stop()
+            except NameInUseError as error:
+                _exit_as_duplicate(error)
             self._process = None
 
     def terminate(self, parent: Any) -> None:

@@ -24,6 +24,7 @@ from ring.config import RingConfig
 from ring.core.desc import Instance, RingDesc
 from ring.core.findings import placement_findings
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from ring.errors import NotReadyError, RingError
 from ring.redis_store import LoadedRing, RedisRingStore
 
@@ -67,6 +68,7 @@ class _CachedRing:
     frozen_until_seconds: float = 0.0  #: ... until this local monotonic time
     #: instances that were known before Redis was emptied and have not registered again
     carried: tuple[Instance, ...] = ()
+    roster: Roster = NO_ROSTER
 
 
 class RingClient:
@@ -92,6 +94,7 @@ class RingClient:
         self._unavailable_since: float | None = clock_seconds()
         self._last_error = "the ring has not been read yet"
         self._changed = threading.Condition()
+        self._reading = threading.RLock()  # so that a slow read does not replace the result of a later one
         self._settled_seconds = settled_seconds
         self._moved_at = clock_seconds()
         self._logged_findings: frozenset[str] = frozenset()
@@ -105,6 +108,15 @@ class RingClient:
     def snapshot(self) -> Snapshot:
         """The latest version of the ring; empty until the first read succeeded."""
         return self._known.snapshot
+
+    @property
+    def roster(self) -> Roster:
+        return self._known.roster
+
+    def membership(self) -> tuple[Snapshot, Roster]:
+        """Return the snapshot and the roster of the same read."""
+        known = self._known
+        return known.snapshot, known.roster
 
     @property
     def revision(self) -> int:
@@ -184,7 +196,14 @@ class RingClient:
 
     def refresh(self) -> None:
         """Reload the whole ring in the calling thread. Raises the store's errors."""
-        self._take(self.store.load())
+        with self._reading:
+            self._take(self.store.load())
+
+    def catch_up(self) -> None:
+        """Make sure that the view has every change so far, except heartbeats. Raises the store's errors."""
+        known = self._known
+        if self.store.version() != (known.epoch, known.revision):
+            self.refresh()
 
     def _run(self) -> None:
         retry_seconds = _FIRST_RETRY_SECONDS
@@ -218,7 +237,8 @@ class RingClient:
                 if self._drained(pubsub, wait):
                     self._read_changes()
                 elif self._clock_seconds() >= next_poll:
-                    self._poll()
+                    with self._reading:
+                        self._poll()
                 else:
                     continue
                 next_poll = self._clock_seconds() + self._poll_seconds
@@ -304,6 +324,10 @@ class RingClient:
             before = known.snapshot.instances if was_emptied else known.carried
             carried = tuple(instance for instance in before if loaded.view.ring.get(instance.id) is None)
         ring = RingDesc.of((*loaded.view.ring, *carried))
+        roster = loaded.roster
+        if carried:  # these instances may not have restored their copies of the roster yet
+            members = {name: member for name, member in known.roster.members.items() if name not in roster.departed}
+            roster = replace(roster, members={**members, **roster.members})
         self._swap(
             _CachedRing(
                 snapshot=known.snapshot.updated(ring),
@@ -316,6 +340,7 @@ class RingClient:
                 frozen_ms=frozen_ms,
                 frozen_until_seconds=frozen_until,
                 carried=carried,
+                roster=roster,
             )
         )
 

@@ -1,4 +1,4 @@
-"""JSON encoding of an instance's ring entry.
+"""JSON encoding of an instance's ring entry, and of the roster.
 
 Unknown fields are ignored, so that older and newer processes can run side by side.
 """
@@ -8,7 +8,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import msgspec
+
 from ring.core.desc import MAIN_REDIS, Instance
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import InstanceState
 from ring.core.tokens import normalised
 from ring.errors import EntryDamagedError
@@ -51,3 +54,15 @@ def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise EntryDamagedError(f"the ring entry of {instance_id} cannot be read: {error}") from error
+
+
+def encode_roster(roster: Roster) -> bytes:
+    return msgspec.json.encode(roster)
+
+
+def decode_roster(text: bytes | str | None) -> Roster:
+    """Decode a roster. A damaged roster counts as missing, so that the ingesters restore it from their copies."""
+    try:
+        return msgspec.json.decode(text or b"{}", type=Roster)
+    except (msgspec.DecodeError, UnicodeError):
+        return NO_ROSTER

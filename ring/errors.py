@@ -33,3 +33,7 @@ class EntryDamagedError(RingStoreError):
 
 class NotReadyError(RingError):
     """The ring did not become usable before the timeout."""
+
+
+class NameInUseError(RingError):
+    """Another live process works under the instance's name."""

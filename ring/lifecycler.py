@@ -25,7 +25,7 @@ from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveT
 from ring.core.readiness import why_not_ready
 from ring.core.spread_tokens import SpreadMinimizing
 from ring.core.states import InstanceState
-from ring.errors import RingConfigError
+from ring.errors import NameInUseError, RingConfigError
 from ring.redis_store import RedisRingStore
 from ring.tokens_file import read_tokens, tokens_path, write_tokens
 
@@ -89,6 +89,8 @@ class Lifecycler:
         self._is_ready = False
         self.failures = 0  #: attempts that failed since the start
         self.last_error = ""  #: why the latest attempt failed; empty when it succeeded
+        #: Called before each change of the ring, with the new entry if there is one. May raise to prevent the change.
+        self.before_change: Callable[[Instance | None], None] = lambda entry: None
         self._stop = False
         self._wake = threading.Condition()
         self._thread: threading.Thread | None = None
@@ -190,7 +192,7 @@ class Lifecycler:
                 self._advance()
             except _ConflictError:
                 pause = self._rng.uniform(0.0, 0.05)
-            except (redis.RedisError, OSError) as error:
+            except (redis.RedisError, OSError, NameInUseError) as error:
                 pause = retry_seconds = self._failed(error, retry_seconds)
                 logger.warning("ring heartbeat failed instance=%s error=%s", self._plan.id, self.last_error)
             except Exception as error:  # a bug must not end the thread, or the instance would appear dead
@@ -280,9 +282,11 @@ class Lifecycler:
     def _execute(self, instruction: lifecycle.Instruction) -> None:
         match instruction:
             case Publish(entry, expected, reason, revision):
+                self.before_change(entry)
                 if not self.store.publish(entry, expected, reason, revision):
                     raise _ConflictError
             case Remove(instance_id, reason, heartbeat_ms):
+                self.before_change(None)
                 self.store.remove(instance_id, reason, heartbeat_ms)
             case SaveTokens(tokens):
                 self._save_tokens(tokens)

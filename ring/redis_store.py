@@ -7,18 +7,22 @@ Layout, with ``<ring>`` the name of the ring:
                                          silent:<id>     the last heartbeat of an instance recorded as unhealthy
                                          revision        counts every change except heartbeats
                                          epoch           when the hash was created; changes if Redis is emptied
+                                         roster          JSON (:mod:`ring.core.roster`)
+    phlare:ring:<ring>:commits    zset   the commit count of each instance (:mod:`ring.replica`)
+    phlare:ring:<ring>:lease:<id> string JSON (:mod:`ring.lease`)
     phlare:ring:<ring>:history    list   newest first, "<milliseconds> <JSON>"
     phlare:ring:<ring>:changes    channel, carries the revision; not used for heartbeats
 
-Invariants: no key ever gets a TTL, because expiry would destroy tokens and registration times. Every write is one
-script that touches the fields of one instance, so concurrent writers cannot undo each other. Scripts compare entries as
-bytes and never parse them.
+Invariants: only leases get a TTL, because expiry would destroy tokens and registration times. Every write is one script
+that touches the fields of one instance or the roster, so concurrent writers cannot undo each other. Scripts compare
+values as bytes and never parse them.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
@@ -26,14 +30,17 @@ import redis
 
 from ring.core.desc import Instance, RingDesc
 from ring.core.lifecycle import View
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import UNHEALTHY
-from ring.entry import decode_entry, encode_entry
+from ring.entry import decode_entry, decode_roster, encode_entry, encode_roster
 from ring.errors import EntryDamagedError, RingStoreError
 
 #: Maximum length of the history.
 HISTORY_ENTRIES = 1000
 #: Maximum number of attempts at a compare-and-swap update.
 _MAX_ATTEMPTS = 16
+#: Only removes the leases of dead processes; a takeover does not wait for it.
+_LEASE_TTL_SECONDS = 600
 
 _CLOCK = """
 local time = redis.call('TIME')
@@ -94,6 +101,28 @@ return 1
 """
 )
 
+# The next two scripts begin their writes with a deletion. Redis then lets them finish even if it is out of memory, so
+# that ingesters can still drain their queues.
+
+#: KEYS: ring. ARGV: expected roster ('' = absent), new roster, channel. Returns 1 when written.
+_SWAP_ROSTER = """
+if (redis.call('HGET', KEYS[1], 'roster') or '') ~= ARGV[1] then return 0 end
+local time = redis.call('TIME')
+redis.call('HDEL', KEYS[1], 'roster')
+redis.call('HSET', KEYS[1], 'roster', ARGV[2])
+redis.call('HSETNX', KEYS[1], 'epoch', time[1] .. '.' .. time[2])
+redis.call('PUBLISH', ARGV[3], redis.call('HINCRBY', KEYS[1], 'revision', 1))
+return 1
+"""
+
+#: KEYS: lease. ARGV: expected lease, new lease ('' = delete), TTL. Returns the stored lease if it is another one.
+_SWAP_LEASE = """
+local stored = redis.call('GET', KEYS[1])
+if stored and stored ~= ARGV[1] then return stored end
+redis.call('DEL', KEYS[1])
+if ARGV[2] ~= '' then redis.call('SET', KEYS[1], ARGV[2], 'EX', ARGV[3]) end
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class LoadedRing:
@@ -104,6 +133,12 @@ class LoadedRing:
     damaged: tuple[str, ...] = ()  #: ids of entries that were skipped because they cannot be decoded
     #: id -> last heartbeat (ms) of the instances recorded as unhealthy
     silent: Mapping[str, int] = field(default_factory=dict)
+    roster: Roster = NO_ROSTER
+
+    @property
+    def version(self) -> tuple[str, int]:
+        """See :meth:`RedisRingStore.version`."""
+        return self.epoch, self.view.revision
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +176,9 @@ class RedisRingStore:
         self._swap_script = client.register_script(_SWAP)
         self._beat_script = client.register_script(_BEAT)
         self._note_script = client.register_script(_NOTE)
+        self._roster_script = client.register_script(_SWAP_ROSTER)
+        self._lease_script = client.register_script(_SWAP_LEASE)
+        self._commits_key = f"{self.key}:commits"
 
     # --------------------------------------------------------------------------------------------------- reading
 
@@ -165,7 +203,17 @@ class RedisRingStore:
         silent = {
             name.removeprefix("silent:"): _number(text) for name, text in fields.items() if name.startswith("silent:")
         }
-        return LoadedRing(view, fields.get("epoch", ""), tuple(damaged), silent)
+        return LoadedRing(view, fields.get("epoch", ""), tuple(damaged), silent, decode_roster(fields.get("roster")))
+
+    def version(self) -> tuple[str, int]:
+        """Return the epoch and the revision. While they stay the same, only heartbeats have changed."""
+        epoch, revision = self.client.hmget(self.key, ["epoch", "revision"])
+        return _text(epoch or ""), _number(_text(revision or ""))
+
+    def commits(self, instance_id: str) -> int | None:
+        """Return the highest commit count that an instance has recorded, or None if Redis has none."""
+        score = self.client.zscore(self._commits_key, instance_id)
+        return None if score is None else int(score)
 
     def heartbeats(self, instance_ids: Sequence[str]) -> Heartbeats:
         """Return the heartbeats of these instances, and the ring's revision.
@@ -219,6 +267,35 @@ class RedisRingStore:
         ring_ms = int(_text(now_ms))
         return _decoded(instance_id, text, _text(now_ms)), ring_ms
 
+    def record_commits(self, instance_id: str, commits: int) -> None:
+        with suppress(redis.exceptions.OutOfMemoryError):  # no ack can be sent then either
+            self.client.zadd(self._commits_key, {instance_id: commits}, gt=True)
+
+    def commits_command(self, instance_id: str, commits: int) -> tuple[str | int, ...]:
+        """Return the command of :meth:`record_commits`, for the caller's pipeline."""
+        return "ZADD", self._commits_key, "GT", commits, instance_id
+
+    def swap_lease(self, instance_id: str, expected: bytes, lease: bytes) -> bytes | None:
+        """Write a lease and return None if the stored one is absent or ``expected``. Otherwise return the stored one.
+
+        An empty ``lease`` is a deletion.
+        """
+        stored = self._lease_script([f"{self.key}:lease:{instance_id}"], [expected, lease, _LEASE_TTL_SECONDS])
+        return None if stored is None else _text(stored).encode()
+
+    def update_roster(self, change: Callable[[Roster], Roster]) -> Roster:
+        """Replace the roster with ``change(roster)`` and return the result, retrying on concurrent updates."""
+        for _ in range(_MAX_ATTEMPTS):
+            text = self.client.hget(self.key, "roster")
+            stored = decode_roster(text)
+            roster = change(stored)
+            if roster == stored:
+                return stored
+            roster = replace(roster, version=roster.version + 1)
+            if self._roster_script([self.key], [text or "", encode_roster(roster), self.channel]):
+                return roster
+        raise RingStoreError("the roster could not be updated because of repeated concurrent changes")
+
     def note_silence(self, instance: Instance, silence_ms: int) -> bool:
         """Record in the history that an instance's heartbeats have stopped.
 
@@ -254,7 +331,17 @@ class RedisRingStore:
         return self._swap(entry.id, text, present, entry, reason, revision=revision)
 
     def remove(self, instance_id: str, reason: str, heartbeat_ms: int | None = None) -> bool:
-        """Delete an entry. Return False if the entry does not exist or its heartbeat is newer than ``heartbeat_ms``."""
+        """Remove an instance from the ring, then from the roster. In between, readers count it as unavailable.
+
+        Returns False if it is in neither, or if its heartbeat is newer than ``heartbeat_ms``.
+        """
+        had_entry = self._remove_entry(instance_id, reason, heartbeat_ms)
+        if not had_entry and (heartbeat_ms is not None or instance_id not in self.load().roster.members):
+            return False
+        self.update_roster(lambda roster: roster.after_forgetting(instance_id))
+        return True
+
+    def _remove_entry(self, instance_id: str, reason: str, heartbeat_ms: int | None) -> bool:
         for _ in range(_MAX_ATTEMPTS):
             text = self._entry_text(instance_id)
             if text is None:

@@ -10,6 +10,7 @@ from ring.core.availability import Coverage, read_extent, write_shares
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.findings import Severity, placement_findings
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import READ, REPORTING, UNHEALTHY, WRITE, InstanceState
 from ring.core.tenant_shards import write_shard
 from ring.core.tokens import RING_SIZE
@@ -88,6 +89,7 @@ def ring_status(
     stale_seconds: float = 0.0,
     silence_ms: int | None = None,
     rejecting: Collection[str] = (),
+    roster: Roster = NO_ROSTER,
 ) -> RingStatus:
     """Return the status of ``snapshot`` at ``now_ms``.
 
@@ -117,7 +119,7 @@ def ring_status(
         tokens=len(snapshot.topology.tokens),
         by_state=by_state,
         writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(rejecting)).writable,
-        readable=read_extent(snapshot, now_ms, unhealthy) is Coverage.ALL,
+        readable=read_extent(snapshot, now_ms, unhealthy, roster) is Coverage.ALL,
         notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Severity.NOTICE)),
         revision=revision,
         stale_seconds=stale_seconds,

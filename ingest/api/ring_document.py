@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from ingest.operations.health_status import stop_risks
 from ingest.wiring import processes
 from ingest.wiring.health_status import get_health_watch
 
@@ -26,12 +27,14 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     reported = tuple(f"{name} " for cause in watch.verdict.causes for name in cause.ingesters)
     document["notices"] = [notice for notice in document["notices"] if not notice.startswith(reported)]
     live = {card.member.id: card for card in view.instances()}
+    risks = stop_risks(watch.facts)
     tokens = view.tokens() if with_tokens else {}
     for member in document["instances"]:
         card = live.get(member["id"])
         member["queue_depth"] = None if card is None else card.queue_depth
         member["read_queue_depth"] = None if card is None else card.read_queue_depth
         member["oldest_message_seconds"] = None if card is None else card.oldest_message_seconds
+        member["stop_risk"] = risks.get(member["id"])
         member["status"] = {} if card is None else dict(card.status)
         if with_tokens:
             member["token_list"] = list(tokens.get(member["id"], ()))

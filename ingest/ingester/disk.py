@@ -32,7 +32,10 @@ class ReadOnly:
 
 def shortage(directory: Path, wanted_bytes: int, files: Files) -> str:
     """Return a message if less than ``wanted_bytes`` are free, otherwise an empty string."""
-    free = files.free_bytes(directory)
+    try:
+        free = files.free_bytes(directory)
+    except OSError as error:
+        return f"Cannot use {directory}: {error.strerror or error}."
     if free >= wanted_bytes:
         return ""
     return f"{directory} has {free >> 20} MiB free, less than the {wanted_bytes >> 20} MiB that must stay free."

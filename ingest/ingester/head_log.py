@@ -11,10 +11,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from ingest.ingester.checkpoint import CheckpointPlan, checkpoint_records
+from ingest.ingester.disk import probe
 from ingest.ingester.heads import AnyHead
 from ingest.ingester.marks import HeadMark, encode_mark
 from ingest.ingester.replay import Extent, Replayer, ReplayMemoryLimiter, ReplayResult, TenantHeads
@@ -82,6 +84,7 @@ class HeadLog:
         self._checkpoint_bytes = 0
         self._failed_checkpoint = 0
         self._wal: WalWriter | None = None
+        self.failure = ""  #: why the last write to the WAL failed; empty if it succeeded
         self.quarantine_bytes = 0  #: size of the quarantined WAL ranges at start-up
 
     def prepare(self) -> int:
@@ -131,9 +134,7 @@ class HeadLog:
         marks = [HeadMark(tenant, self._new_ulid(), now_ns) for tenant in new]
         batch: list[tuple[int, Buffer]] = [(RecordKind.HEAD_OPEN, encode_mark(mark)) for mark in marks]
         batch += [(RecordKind.PUSH, payload) for payload in payloads]
-        wal = self._writer()
-        segment = wal.append(batch).segment
-        wal.sync()
+        segment = self._write(batch)
         with self._lock:
             for mark in marks:
                 head = self._new_head(mark.tenant, mark.ulid, mark.at_ns)
@@ -155,11 +156,9 @@ class HeadLog:
         if not due:
             return []
         now_ns = self._now_ns()
-        wal = self._writer()
         marks = [HeadMark(head.tenant, head.part_id, now_ns) for head in due]
-        segment = wal.append([(RecordKind.HEAD_SEALED, encode_mark(mark)) for mark in marks]).segment
-        wal.sync()
-        wal.cut()
+        segment = self._write([(RecordKind.HEAD_SEALED, encode_mark(mark)) for mark in marks])
+        self._writer().cut()
         with self._lock:
             for head in due:
                 head.advance(HeadState.SEALED, now_ns, why)
@@ -168,6 +167,29 @@ class HeadLog:
                 heads.open = None
                 self._extents[head.part_id].setdefault(segment, 0)
         return due
+
+    def retry(self) -> None:
+        """After a failure, test whether this WAL can be written again, and update ``failure``."""
+        if self.failure:
+            with suppress(WalError):
+                self._write([])
+                self.failure = probe(self._directory, self._files)
+
+    def forget_missing_segments(self) -> bool:
+        """Return whether segments have disappeared since the last call."""
+        return self._writer().forget_missing_segments()
+
+    def _write(self, records: Sequence[tuple[int, Buffer]]) -> int:
+        """Append and fsync records, and return the number of their segment. Raises WalError."""
+        wal = self._writer()
+        try:
+            segment = wal.append(records).segment
+            wal.sync()
+        except WalError as error:
+            self.failure = f"Cannot write to the WAL: {error}."
+            raise
+        self.failure = ""
+        return segment
 
     def truncate(self) -> None:
         """Delete the checkpoint and the oldest WAL segments if they are no longer needed.

@@ -27,6 +27,7 @@ from ingest.ingester.directory_lock import LOCK_NAME, DirectoryLock
 from ingest.storage.files.fs import fsync_dir, write_file_durably
 from ingest.storage.files.versions import check_version
 
+LOCK_FILE: Final = "ingester.lock"
 VERSION_FILE: Final = "oldest_version"
 #: The release that introduced the newest format of WAL records and blocks. Raise it with each new format.
 OLDEST_VERSION: Final = "0.9.0"
@@ -82,7 +83,7 @@ class IngesterLock:
         self._legacy_path, data_dir = directory / LOCK_NAME, directory.parent.parent
         is_shared = _is_guarded_by_parent(data_dir) and not self._legacy_path.is_dir()
         self._guard = data_dir / UP_GUARD / directory.name if is_shared else self._legacy_path
-        self._lock = DirectoryLock(directory, "ingester.lock")
+        self._lock = DirectoryLock(directory, LOCK_FILE)
         self._legacy_lock = DirectoryLock(directory)
 
     def acquire(self) -> None:

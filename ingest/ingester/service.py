@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 
@@ -24,6 +25,7 @@ from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import WalError
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted, reading_while
 
 log = structlog.get_logger(__name__)
@@ -118,6 +120,8 @@ class Ingester:
         self.membership_problem: Callable[[], str] = _no_problem
         #: Returns why the push queue cannot be read, or an empty string.
         self.queue_problem: Callable[[], str] = _no_problem
+        #: Returns why this process must not respond under the ingester's name, or an empty string.
+        self.lease_problem: Callable[[], str] = _no_problem
         #: Returns whether the next stop uploads everything and unregisters.
         self.is_shutdown_prepared: Callable[[], bool] = bool
         self._replayed_bytes = 0
@@ -191,6 +195,28 @@ class Ingester:
         """Write and upload all heads. Return whether all steps succeeded."""
         return self.maintenance.round(flush=True)
 
+    def seal_heads(self) -> None:
+        """Make new writes go to new heads. The bucket accepts only one block per head, from any copy of a disk."""
+        with suppress(WalError):  # a full disk must not prevent reads
+            self._committer.run(lambda: self._store.seal_all("the directory may be a copy"))
+
+    def start_flush(self) -> None:
+        """Write and upload all heads in the background."""
+        self.maintenance.wake(flush=True)
+
+    def pending_parts(self) -> frozenset[str]:
+        """Return the ids of the heads and blocks that are not uploaded."""
+        return self._store.pending_parts()
+
+    def has_lost_wal_files(self) -> bool:
+        """Return whether WAL segments were deleted since the last call. Their data is then only in memory."""
+        names: list[str] = []
+        if self.phase is Phase.SERVING:
+            self._committer.run(lambda: names.extend(self._store.forget_missing_segments()))
+        if names:
+            log.error("wal_files_lost", logs=names, action="uploading their data from memory")
+        return bool(names)
+
     def leave(self, flush: bool) -> bool:
         """Stop accepting pushes, but continue to serve reads.
 
@@ -244,7 +270,7 @@ class Ingester:
     ) -> None:
         try:
             with reading_while(is_wanted):
-                result = self._execute(request)
+                result = self.lease_problem() or self._execute(request)
             reply(result)
         except QueryCancelledError:
             return

@@ -21,13 +21,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from ingest.ingester.admission import JITTER_NS, MAX_AHEAD_NS, Admission, TenantTimes, after_part, rewound
 from ingest.ingester.block_work import BlockExecutor, batches, one_by_one
 from ingest.ingester.checkpoint import CheckpointPlan
-from ingest.ingester.disk import ReadOnly, probe, shortage
+from ingest.ingester.disk import ReadOnly, shortage
 from ingest.ingester.eviction import ROOM_FACTOR, make_room
 from ingest.ingester.head_log import HeadLog
 from ingest.ingester.head_sizes import HeadSizes
@@ -116,6 +117,9 @@ class IngesterStore:
         self.on_sealed_for_size: Callable[[], None] = _nothing
         #: Called during a commit with each tenant's earliest sample time, once the samples are readable.
         self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
+        #: Returns whether the bucket has the block with this ULID. A restored disk has an earlier state of such a head,
+        #: which would hide the block from queries, and whose new rows would never be uploaded.
+        self.is_uploaded: Callable[[str], bool] = lambda ulid: False
 
     def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> StoreOpenResult:
         """Open the local blocks, replay the WALs and start a new segment in each WAL.
@@ -127,6 +131,8 @@ class IngesterStore:
         self._config.directory.mkdir(parents=True, exist_ok=True)
         self._has_directory = True
         remove_leftovers(self._config.directory, files=self._files)
+        folders = ("blocks", *(head_log.name for head_log in self._head_logs.values()))
+        lacks_folders = not all((self._config.directory / name).is_dir() for name in folders)
         damaged = self.blocks.open()
         total_bytes = sum([head_log.prepare() for head_log in self._head_logs.values()])
         done_bytes = 0
@@ -136,11 +142,14 @@ class IngesterStore:
             done_bytes += RECORD_HEADER_BYTES + len(record.data)
             progress(done_bytes, total_bytes)
 
+        def has_block(ulid: str) -> bool:
+            return self.blocks.has(ulid) or self.is_uploaded(ulid)
+
         limiter = ReplayMemoryLimiter(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
-        wal, wbl, metrics = (head_log.open(self.blocks.has, limiter, watch) for head_log in self._head_logs.values())
+        wal, wbl, metrics = (head_log.open(has_block, limiter, watch) for head_log in self._head_logs.values())
         self._recall_heads()
         progress(total_bytes, total_bytes)
-        return StoreOpenResult(wal, wbl, metrics, damaged, limiter.written, limiter.failure)
+        return StoreOpenResult(wal, wbl, metrics, damaged, limiter.written, limiter.failure, lacks_folders)
 
     def close(self) -> None:
         """Flush and close the WALs. The next start rebuilds the heads by replaying the WALs."""
@@ -166,8 +175,6 @@ class IngesterStore:
         times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._window_ns_of)
         met = {admission for payload in received for admission in payload.admissions}
         logged = {admission: self._log(admission, received) for admission in self._head_logs if admission in met}
-        if logged:
-            self._read_only.note(next(filter(None, logged.values()), ""))
         if not logged.get(Admission.IN_ORDER):
             self._times.update(times)
         codes = [
@@ -176,11 +183,9 @@ class IngesterStore:
         ]
         if Admission.SAMPLES in met:
             self.on_samples(earliest_samples(received))
-        try:
+        with suppress(WalError):  # the commit has succeeded, and the next commit retries the sealing
             self._seal_large(tenants)
-        except WalError as error:
-            # The commit has succeeded. The next commit retries the sealing.
-            self._read_only.note(_wal_failure(error))
+        self._note_wal_failures()
         return codes
 
     def seal(self, tenants: Iterable[str], why: str) -> None:
@@ -210,10 +215,16 @@ class IngesterStore:
     def check_disk(self) -> None:
         """Switch to read-only mode if the disk is too full.
 
-        Switch back once the disk has free space and a test write succeeds.
+        Switch back once the disk has free space and a test write to each failed WAL succeeds.
         """
         if not self._is_disk_full():
-            self._read_only.note(probe(self._config.directory, self._files) if self._read_only.reason else "")
+            for head_log in self._head_logs.values():
+                head_log.retry()
+            self._note_wal_failures()
+
+    def forget_missing_segments(self) -> list[str]:
+        """Return the names of the WALs from which segments have disappeared since the last call."""
+        return [head_log.name for head_log in self._head_logs.values() if head_log.forget_missing_segments()]
 
     def plan_checkpoints(self) -> list[tuple[HeadLog, CheckpointPlan]]:
         """Return the checkpoints that are worth writing now, for :meth:`HeadLog.write_checkpoint`."""
@@ -277,11 +288,14 @@ class IngesterStore:
 
     def has_unshipped(self) -> bool:
         """Whether there are rows that are not in the bucket: in a head, or in a block that is not uploaded."""
-        heads = [head for head_log in self._head_logs.values() for head in head_log.heads()]
-        if any(head.row_count for head in heads):
-            return True
+        return bool(self.pending_parts())
+
+    def pending_parts(self) -> frozenset[str]:
+        """Return the ids of the non-empty heads, and of the blocks that are not uploaded."""
+        # Read the heads first, because a head may become a block meanwhile.
+        heads = [head.part_id for head_log in self._head_logs.values() for head in head_log.heads() if head.row_count]
         with self._lock:
-            return bool(self.blocks.to_upload())
+            return frozenset([*heads, *(block.part_id for block in self.blocks.to_upload())])
 
     def status(self) -> StoreStatus:
         """Return the size and state of the store."""
@@ -359,11 +373,13 @@ class IngesterStore:
         Returns an error message, or an empty string on success.
         """
         payloads = [cut for payload in received if (cut := payload.cut_to(admission)) is not None]
-        try:
-            self._head_logs[admission].append(payloads, tenant_bytes(received, admission))
-        except WalError as error:
-            return _wal_failure(error)
-        return ""
+        head_log = self._head_logs[admission]
+        with suppress(WalError):
+            head_log.append(payloads, tenant_bytes(received, admission))
+        return head_log.failure
+
+    def _note_wal_failures(self) -> None:
+        self._read_only.note(next((log.failure for log in self._head_logs.values() if log.failure), ""))
 
     def _append(self, record: Record | RecordError, admission: Admission | None, logged: dict[Admission, str]) -> int:
         if isinstance(record, RecordError) or admission is None:
@@ -429,10 +445,6 @@ class IngesterStore:
         if why:
             self._read_only.note(why)
         return bool(why)
-
-
-def _wal_failure(error: WalError) -> str:
-    return f"Cannot write to the WAL: {error}."
 
 
 def _nothing() -> None:

@@ -40,3 +40,11 @@ class StoreOpenResult:
     damaged_blocks: tuple[str, ...]
     blocks_written: int  #: blocks written during the replay to bound memory
     write_failure: str  #: why writing those blocks failed; empty on success
+    lacks_folders: bool  #: the directory is new, or a part of it was deleted
+
+    @property
+    def may_lack_data(self) -> bool:
+        """Whether something that was stored may be missing. A torn record counts, because it may be a truncation."""
+        logs = (self.wal, self.wbl, self.metrics)
+        has_gaps = any(wal.log.damages or wal.log.missing_segments or wal.replayed.unreadable for wal in logs)
+        return self.lacks_folders or has_gaps or bool(self.damaged_blocks)

@@ -127,6 +127,29 @@ def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: 
         names = tuple(name for name, its in found.items() if its is condition)
         if names and (lacks_copies or condition not in _WANTED):
             yield from _of_ingesters(facts, condition, names)
+    yield from _of_roster(facts)
+
+
+def _of_roster(facts: HealthFacts) -> Iterator[HealthCause]:
+    """Yield the risks to data that is not uploaded yet."""
+    if absent := tuple(sorted(facts.roster.absent(facts.ring.ring))):
+        yield HealthCause(
+            "absent",
+            f"{_named(absent)} may have data that is not uploaded, but did not rejoin the ring.",
+            _OF_INGESTERS[Condition.SILENT][2].format(first=absent[0]),
+            absent,
+            passes=facts.is_young,
+        )
+    if required := facts.roster.required(facts.ring.rules.replication):
+        names = tuple(sorted(required))
+        yield HealthCause(
+            "repair",
+            f"{_named(names)} may have the only copy of recent data, because {required[names[0]]}.",
+            "Stop no ingester until that data is uploaded, which happens automatically. If this persists, check on "
+            "/ring that uploads succeed, and that all processes have the same version and replication settings.",
+            names,
+            passes=facts.is_young,
+        )
 
 
 def _of_services(facts: HealthFacts) -> Iterator[HealthCause]:

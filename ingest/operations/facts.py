@@ -9,6 +9,7 @@ from enum import StrEnum
 from ingest.operations.identity import Mismatch
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import InstanceState
 
 
@@ -112,6 +113,7 @@ class HealthFacts:
     is_young: bool = False
     redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
     storage: StorageFacts = StorageFacts()
+    roster: Roster = NO_ROSTER
 
     def is_reached(self, one: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""

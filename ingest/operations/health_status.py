@@ -104,7 +104,41 @@ def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: 
     Assumes that the ingesters in `read_only` become read-only, and that the ingesters in `stopped` leave the ring.
     """
     members = [one for one in facts.ring.instances if one.id not in stopped]
+    for name in stopped:
+        facts = replace(facts, roster=facts.roster.without(name))
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
+
+
+def stop_risks(facts: HealthFacts) -> dict[str, str]:
+    """Return for each ring member why it must not be taken down now, or an empty string if that is safe.
+
+    Safe means that pushes and queries continue and nothing is lost, even if the ingester's disk never returns.
+    """
+    names = facts.ring.topology.ids
+    if Service.REDIS in facts.away:
+        return dict.fromkeys(names, "The state of the other ingesters is unknown, because Redis does not respond.")
+    member_conditions, rules = conditions(facts), facts.ring.rules
+    mute, not_storing = _in(member_conditions, MUTE), _in(member_conditions, NOT_STORING)
+
+    def quorum_risk(name: str) -> str:
+        if read_extent(facts.ring, facts.now_ms, mute | {name}, facts.roster) is not Coverage.ALL:
+            return "Queries would fail, because too few other replicas are available."
+        if may_lose_a_shard(facts.ring, facts.now_ms, not_storing | {name}):
+            return "Pushes would be rejected, because too few other replicas accept them."
+        return ""
+
+    required = facts.roster.required(rules.replication)
+    risks: dict[str, str] = {}
+    by_kind: dict[tuple[str, Condition | None], str] = {}  # avoids quadratic time in a large ring
+    for member in facts.ring.instances:
+        if member.id in required:
+            risks[member.id] = f"Its recent data may have no other copy, because {required[member.id]}."
+            continue
+        kind = member.zone, member_conditions.get(member.id)
+        if kind not in by_kind:
+            by_kind[kind] = quorum_risk(member.id)
+        risks[member.id] = by_kind[kind]
+    return risks
 
 
 def _judge(facts: HealthFacts) -> HealthStatus:
@@ -148,7 +182,7 @@ def _describe_pushes(pushes: Coverage, shares: WriteShares) -> str:
 def _queries(facts: HealthFacts, found: Mapping[str, Condition]) -> Coverage:
     if facts.unprepared or not facts.away.keys().isdisjoint((Service.REDIS, Service.DATABASE)):
         return Coverage.NONE
-    extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE))
+    extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE), facts.roster)
     lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
     return Coverage.SOME if lacks_blocks and extent is Coverage.ALL else extent
 

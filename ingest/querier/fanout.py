@@ -4,6 +4,10 @@ The order of requests ensures that no data is missed while blocks move from inge
 queried before the catalogue, and an ingester drops a block only after the catalogue lists it. If compaction has
 replaced a block, its data is read from the compacted block, even if an ingester still has the original. A head or block
 that is dropped between two requests is reported as *gone*, and the read starts again.
+
+The cached ring only chooses the ingesters. Whether their replies are enough is decided by the authoritative ring, which
+is checked after the replies and before the catalogue: an ingester reports a lost disk before it replies, and a repair
+ends only after the catalogue lists its blocks.
 """
 
 from __future__ import annotations
@@ -185,6 +189,8 @@ class QueryFanout:
         # 6. Read the remaining rows as planned.
         planned = zip((read.source for read in rest), selections, strict=True)
         replies = (*done.values(), *self._query_parts(reading, request, planned, blocks).values(), *summed.replies)
+        if reading.has_restarted({read.source for read in rest} | {source for source, _ in plan.disputed}):
+            raise _StalePlanError  # a restored disk has the same heads with fewer rows
         if layout is not None:
             replies = tuple(layout.upgraded(request, reply) for reply in replies)
         return FanoutResult(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
@@ -304,9 +310,15 @@ class QueryFanout:
     def _query_ingesters(
         self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
     ) -> dict[str, ReadReply]:
-        """Query the ingesters. With minimized reads, query only a quorum.
+        """Query enough ingesters to find every acknowledged write that is not in the catalogue afterwards."""
+        for _ in range(MAX_ATTEMPTS):
+            replies = self._query_quorum(reading, request, ahead)
+            if reading.confirm_ring():
+                return replies
+        raise UnavailableError("The ring changed while the query was running. Try again.")
 
-        Every acknowledged write is on at least one ingester of the quorum.
+    def _query_quorum(self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None) -> dict[str, ReadReply]:
+        """Query the ingesters. With minimized reads, query only a quorum, unless replicas are being repaired.
 
         The preferred replicas also run the ``ahead`` operation, which saves a round trip if the replicas agree.
         """
@@ -320,7 +332,7 @@ class QueryFanout:
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
             requests |= dict.fromkeys(tracker.first(reading.apart) & requests.keys(), eager)
-        if self._has_block_outside(tracker.first(reading.needed), reading, request):
+        if not reading.is_quorum_enough or self._has_block_outside(tracker.first(reading.needed), reading, request):
             reading.expect(requests)
             return self._send(reading, requests)
         responses = self._minimized.sources.query_quorum(requests, self._timeout_seconds, tracker)

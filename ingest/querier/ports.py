@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
@@ -37,9 +37,16 @@ class ReadSet:
     missing: tuple[MissingSource, ...]
     zones: Mapping[str, str]  #: instance id -> zone; empty without zone awareness
     replication_factor: int
+    #: The ingesters that may have the only copy of a write, each with the cause. See :mod:`ring.core.roster`.
+    required: Mapping[str, str] = field(default_factory=dict)
+    incarnations: Mapping[str, str] = field(default_factory=dict)  #: instance id -> id of its process
+    #: Checks the authoritative ring, and returns a new read set if the ring has changed. Raises UnavailableError.
+    newer: Callable[[], ReadSet | None] = field(default=lambda: None, compare=False)
 
     def nothing_is_lost(self, missing: Collection[str]) -> bool:
         """Return whether every acknowledged write is on at least one ingester that is not in ``missing``."""
+        if not self.required.keys().isdisjoint(missing):
+            return False
         return nothing_is_lost(missing, self.zones, self.replication_factor)
 
     @property

@@ -27,6 +27,29 @@ class ReadSources:
         """The ingesters that have not failed."""
         return [instance for instance in self._read_set.instances if instance not in self._lost]
 
+    @property
+    def is_quorum_enough(self) -> bool:
+        """Whether any read quorum has all acknowledged writes."""
+        return not self._read_set.required
+
+    def confirm_ring(self) -> bool:
+        """Adopt the current version of the ring. Return False if the ingesters must be queried again because of it."""
+        previous, current = self._read_set, self._read_set.newer()
+        if current is None:
+            return True
+        self._read_set = current
+        failed = self._lost.keys() & {BUCKET, *current.instances} - {source.name for source in previous.missing}
+        self._lost = {name: self._lost[name] for name in failed}
+        self._lost |= {source.name: source.reason for source in current.missing}
+        return not self.not_queried or current.nothing_is_lost({*self._lost, *self.not_queried} - {BUCKET})
+
+    def has_restarted(self, sources: Collection[str]) -> bool:
+        """Return whether one of the sources has restarted since the ring was confirmed."""
+        known = self._read_set.incarnations
+        ingesters = known.keys() & sources
+        current = self._read_set.newer() if ingesters else None
+        return current is not None and any(current.incarnations.get(name) != known[name] for name in ingesters)
+
     def new_tracker(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
         """Return a tracker for a quorum read from the remaining ingesters."""
         groups = self._read_set.groups(self._lost.keys(), how.own_zone, rotation)
@@ -119,7 +142,11 @@ class ReadSources:
 
     def report(self) -> SourceReport:
         """Return the queried sources, the missing sources, and whether the result has all acknowledged data."""
-        missing = [MissingSource(name, reason) for name, reason in sorted(self._lost.items())]
+        risks = {
+            name: f"; may have the only copy of recent data, because {cause}"
+            for name, cause in self._read_set.required.items()
+        }
+        missing = [MissingSource(name, reason + risks.get(name, "")) for name, reason in sorted(self._lost.items())]
         missing += [
             MissingSource(f"{source}/{part_id}", reason) for (source, part_id), reason in sorted(self._damaged.items())
         ]

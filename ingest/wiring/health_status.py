@@ -23,7 +23,7 @@ from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queu
 from ingest.jit import compilation
 from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
 from ingest.operations.health import ComponentCheck, Health, HealthChecks
-from ingest.operations.health_status import HealthState, HealthStatus, judge, judge_without
+from ingest.operations.health_status import HealthState, HealthStatus, judge_without
 from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.operations.outages import Outages
 from ingest.operations.storage_monitor import StorageMonitor
@@ -36,6 +36,7 @@ from ingest.wiring.queues import TICK_TTL_SECONDS
 from ingest.wiring.tenants import get_tenant_settings
 from ring.core.desc import RingDesc
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER
 from ring.redis_store import RedisRingStore
 
 #: For this long after a process starts, missing components are assumed to be starting too.
@@ -140,8 +141,8 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 # ----------------------------------------------------------------------------------------------------------- command
 
 
-def check_once() -> HealthStatus:
-    """Run every check once and return the health status.
+def check_once() -> HealthFacts:
+    """Run every check once and return the facts.
 
     This function is meant for commands, so it starts no long-lived threads.
     """
@@ -154,9 +155,10 @@ def check_once() -> HealthStatus:
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), _now_ms(), False
     reports: Mapping[str, IngesterReport] = {}
-    several = None
+    several, roster = None, NO_ROSTER
     try:
-        loaded = RedisRingStore(client, config.name).load().view
+        stored = RedisRingStore(client, config.name).load()
+        loaded, roster = stored.view, stored.roster
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
         statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
         reports = statuses.reports
@@ -171,9 +173,17 @@ def check_once() -> HealthStatus:
     except redis.RedisError:
         outages[Service.REDIS] = None
     facts = HealthFacts(
-        ring, ring_ms, config.silence_ms, reports, outages, is_full, _shards(tenants), storage=storage.facts()
+        ring,
+        ring_ms,
+        config.silence_ms,
+        reports,
+        outages,
+        is_full,
+        _shards(tenants),
+        storage=storage.facts(),
+        roster=roster,
     )
-    return judge(with_queue_redises(facts, several, settings.INGEST.max_queue_messages))
+    return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 
 
 # ----------------------------------------------------------------------------------------------------------- details

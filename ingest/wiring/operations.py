@@ -4,22 +4,29 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
+import redis
 from django.conf import settings
 
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.cluster.redis_commands import RedisIngesters, claim_command, send_result
+from ingest.adapters.cluster.replica_runner import ReplicaRunner
 from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.adapters.db.orm_audit import OrmAuditLog
 from ingest.adapters.read_path.task_queue import TaskQueue
 from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.adapters.redis.keys import read_queue, write_queue
-from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.ingester.ingester_lock import LOCK_FILE
+from ingest.ingester.replica_files import ReplicaFiles
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.operations.actions import RingActions
 from ingest.operations.types import ActionResult, Actor, Timeouts
@@ -36,8 +43,10 @@ from ingest.wiring.queues import purge_queue, reroute_queue
 from ring.config import RingConfig
 from ring.core.availability import Coverage, read_extent
 from ring.core.desc import MAIN_REDIS
+from ring.lease import LeaseHolder, NameLease
 from ring.lifecycler import Lifecycler
 from ring.redis_store import HistoryEntry, RedisRingStore
+from ring.replica import Replica
 
 #: Timeout for an ingester's response to a command that uploads nothing.
 COMMAND_TIMEOUT_SECONDS = 10.0
@@ -77,13 +86,13 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     ring = get_ring()
     ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
     # Read the ring and its time before flushing. After a long flush, the snapshot's heartbeats would look stale.
-    snapshot, now_ms = ring.snapshot, ring.now_ms()
+    (snapshot, roster), now_ms = ring.membership(), ring.now_ms()
     actions = _ring_actions(FLUSH_SECONDS)
     instances = [one.id for one in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
         results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
     failed = [instance for instance, result in zip(instances, results, strict=True) if not result.is_good]
-    return FlushResult(results, wait and read_extent(snapshot, now_ms, failed) is Coverage.ALL)
+    return FlushResult(results, wait and read_extent(snapshot, now_ms, failed, roster) is Coverage.ALL)
 
 
 def ring_history(limit: int) -> list[HistoryEntry]:
@@ -108,6 +117,7 @@ def ingester_process() -> IngesterProcess:
                 versions=(NOTES_WRITES,),
                 queue_redis=settings.QUEUE_REDIS,
             ),
+            _replica_runner(),
             StatusPublisher(ingester, get_redis()),
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
@@ -115,6 +125,26 @@ def ingester_process() -> IngesterProcess:
         )
 
     return once("ingester_process", build)
+
+
+def _replica_runner() -> ReplicaRunner:
+    return once("replica_runner", lambda: ReplicaRunner(get_ingester(), _new_replica, _commits_on_own_redis))
+
+
+def _new_replica() -> Replica:
+    config, directory = settings.INGEST, ingester_directory()
+    store = RedisRingStore(get_redis(), settings.RING.name)
+    lease = NameLease(store, config.instance_id, LeaseHolder.of_this_process(directory / LOCK_FILE), time.monotonic)
+    disk = ReplicaFiles(directory)
+    return Replica(store, settings.RING, lease, disk, get_ingester(), config.push_deadline_seconds, time.monotonic)
+
+
+def _commits_on_own_redis() -> int:
+    """Return the commit count that was sent with the acks on the ingester's own Redis, or 0 if it is unknown."""
+    if settings.QUEUE_REDIS != MAIN_REDIS:
+        with suppress(redis.RedisError), named_redis(settings.QUEUE_REDIS, REDIS_TIMEOUT_SECONDS) as client:
+            return RedisRingStore(client, settings.RING.name).commits(settings.INGEST.instance_id) or 0
+    return 0
 
 
 def push_queues() -> list[PushQueue]:
@@ -125,10 +155,18 @@ def push_queues() -> list[PushQueue]:
     at the first ingester.
     """
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
-    main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)
+    runner, store = _replica_runner(), RedisRingStore(get_redis(), settings.RING.name)
+
+    def record_commits() -> Command:
+        return store.commits_command(ingester.instance, runner.replica.commits)
+
+    main = PushQueue(PinnedConnection(get_redis()), queue, runner.write, before_acks=record_commits)
     if name == MAIN_REDIS:
         return [main]
-    own = PushQueue(PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
+    # The lease is on the main Redis, and these pushes must continue without that.
+    write = partial(runner.write, needs_lease=False)
+    connection = PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS))
+    own = PushQueue(connection, queue, write, before_acks=record_commits)
     own.probe()
     ingester.queue_problem = lambda: (
         own.last_error and f"The ingester's queue on Redis {name} cannot be read: {own.last_error}"

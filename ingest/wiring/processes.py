@@ -26,6 +26,7 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
+from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
 from ingest.adapters.cluster.ring_view import RingView
@@ -268,9 +269,10 @@ def _publisher(name: str, memory: RedisMemory) -> RedisPublisher:
 
 
 def _batcher(publisher: Publisher) -> Batcher:
+    suffix = settings.RING.rules.replication.batch_suffix
     return Batcher(
         publisher,
-        new_batch_id=new_name,
+        new_batch_id=lambda: new_name() + suffix,
         clock_seconds=time.monotonic,
         max_outstanding_bytes=settings.INGEST.max_outstanding_bytes,
         ttl_seconds=settings.INGEST.payload_keep_seconds,
@@ -405,6 +407,7 @@ def build_ingester(instance: str, directory: Path) -> Ingester:
         hash_seed=secrets.randbits(63),
         window_ns_of=lambda tenant: get_limits(tenant).out_of_order_window_ns,
     )
+    store.is_uploaded = UploadedBlocks(blocks_bucket()).has
     store.on_samples = get_write_times().note
     return Ingester(
         instance,

@@ -10,6 +10,7 @@ import numpy as np
 
 from ring.core.hashring import Snapshot
 from ring.core.replication import ReplicaSet, RingRejection, min_success, nothing_is_lost
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tokens import RING_SIZE
 
@@ -83,7 +84,7 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, rejecting: Collection[str]
     return failing > copies - min_success(rules.replication_factor, copies)
 
 
-def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -> Coverage:
+def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = (), roster: Roster = NO_ROSTER) -> Coverage:
     """Return how much of the acknowledged data the instances can serve.
 
     ``silent`` contains the ids of unresponsive instances, regardless of their state in the ring.
@@ -96,5 +97,9 @@ def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -
     ]
     if len(unavailable) == len(members):
         return Coverage.NONE
-    zones = {one.id: one.zone for one in members} if rules.zone_awareness_enabled else {}
+    absent = roster.absent(snapshot.ring)
+    unavailable += absent
+    if not roster.required(rules.replication).keys().isdisjoint(unavailable):
+        return Coverage.SOME
+    zones = rules.failure_domains({member.id: member.zone for member in members} | absent)
     return Coverage.ALL if nothing_is_lost(unavailable, zones, rules.replication_factor) else Coverage.SOME

@@ -7,9 +7,38 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import NamedTuple
 
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
+
+
+class Replication(NamedTuple):
+    """The settings with which a distributor has placed a write."""
+
+    factor: int
+    is_zone_aware: bool
+
+    def is_weaker_than(self, expected: Replication) -> bool:
+        """Return whether a read quorum for ``expected`` can miss all replicas that acknowledged such a write."""
+        may_share_zone = expected.is_zone_aware and not self.is_zone_aware
+        failure_domains = 1 if may_share_zone else min_success(self.factor, 0)
+        return failure_domains <= expected.factor // 2
+
+    @property
+    def batch_suffix(self) -> str:
+        """The end of a batch id, such as ``~3z``. Older ingesters would reject a message with another argument."""
+        return f"~{self.factor}{'z' if self.is_zone_aware else ''}"
+
+    @classmethod
+    def of_batch(cls, batch_id: str) -> Replication | None:
+        """Parse :attr:`batch_suffix`. Return None for a batch from a release up to 0.10.0, which has none."""
+        suffix = batch_id.partition("~")[2]
+        factor = suffix.removesuffix("z")
+        return cls(int(factor), factor != suffix) if factor.isdecimal() else None
+
+
+UNREPLICATED = Replication(1, False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +48,14 @@ class RingRules:
     replication_factor: int = 3
     zone_awareness_enabled: bool = False
     heartbeat_timeout_ms: int = 60_000
+
+    @property
+    def replication(self) -> Replication:
+        return Replication(self.replication_factor, self.zone_awareness_enabled)
+
+    def failure_domains(self, zones: Mapping[str, str]) -> dict[str, str]:
+        """Return ``zones`` (by instance id) for :func:`nothing_is_lost`. An instance without a zone is its own."""
+        return {name: zone or name for name, zone in zones.items()} if self.zone_awareness_enabled else {}
 
 
 class RejectionKind(StrEnum):

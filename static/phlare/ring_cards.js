@@ -46,6 +46,8 @@ function textsOf(one, scene) {
     blocks: known(status.local_blocks, String),
     upload: [lastUpload(status, now), status.is_upload_failing ? 'lost' : ''],
     [scene.isOneSeries ? 'stores' : 'shard']: scene.highlighted && (scene.highlighted.has(one.id) ? 'yes' : 'no'),
+    canStop: [known(one.stop_risk, (risk) => (risk ? 'no' : 'yes')), one.stop_risk ? 'late' : ''],
+    stopRisk: one.stop_risk,
     notReady: status.why_not_ready,
     nextStop: status.shutdown_prepared ? 'uploads all data and leaves the ring' : null,
     noWrites: status.read_only ? status.read_only_reason || 'The disk is full or the write-ahead log is not writable.' : null,

@@ -51,9 +51,9 @@ class HealthProbe:
         else:
             self._redis_down_since_ms = None
             outages |= self._periodic.away(statuses, now_ms)
-        return HealthFacts(
-            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if statuses is None else statuses.reports, outages
-        )
+        snapshot, roster = ring.membership()
+        reports = {} if statuses is None else statuses.reports
+        return HealthFacts(snapshot, ring.now_ms(), ring.config.silence_ms, reports, outages, roster=roster)
 
 
 class HealthLogLeader:

@@ -9,14 +9,17 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import structlog
 
+from ingest.adapters.cluster.replica_runner import ReplicaRunner
 from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.ingester.service import Ingester, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
 from ingest.operations.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
 from ring.lifecycler import Lifecycler
+from ring.replica import SYNC_ERRORS
 
 log = structlog.get_logger(__name__)
 
@@ -34,6 +37,7 @@ class IngesterProcess:
         self,
         ingester: Ingester,
         lifecycler: Lifecycler,
+        runner: ReplicaRunner,
         status: StatusPublisher,
         marker: ShutdownMarker,
         configured: ShutdownPlan,
@@ -42,6 +46,7 @@ class IngesterProcess:
         """Create the process object. The callback ``end_process`` must start a warm shutdown and return immediately."""
         self._ingester = ingester
         self._lifecycler = lifecycler
+        self._runner = runner
         self._status = status
         self._marker = marker
         self._configured = configured
@@ -55,20 +60,36 @@ class IngesterProcess:
 
     # ---------------------------------------------------------------------------------------------- start and stop
 
-    def start(self, prepare: Callable[[], object], settle: Callable[[], object]) -> None:
-        """Lock the data directory, call ``prepare``, replay the WAL, call ``settle``, and join the ring.
+    def start(
+        self, prepare: Callable[[], object], settle: Callable[[], object], check_shutdown: Callable[[], object]
+    ) -> None:
+        """Lock the data directory, take the name, call ``prepare``, replay the WAL, call ``settle``, and join the ring.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory,
+        and :class:`ring.errors.NameInUseError` if one has the name. ``check_shutdown`` may raise to end a wait.
         """
         self._ingester.lock()
+        self._runner.start(check_shutdown, self._step_down)
+        self._lifecycler.before_change = self._runner.replica.sync
         prepare()
         self._status.start()
-        self._ingester.open()
+        self._runner.replica.opened(self._ingester.open().may_lack_data)
+        if self._runner.replica.fenced_by is not None:
+            raise self._runner.replica.fenced_by
+        if self._runner.replica.may_be_copy:
+            self._ingester.seal_heads()
         settle()
         self._lifecycler.start()
         self._ingester.serve()
         if self._marker.is_set:
             log.warning("shutdown_prepared", ingester=self._ingester.instance, next_stop="drain and hand over")
+
+    def _step_down(self) -> None:
+        """End this process because another one has taken its name. The ring entry and the status now belong to that."""
+        self._leave_announced = True
+        self._lifecycler.stop()
+        self._status.close()
+        self._end_process()
 
     def announce_leaving(self) -> None:
         """Announce that the ingester is leaving, so that distributors send their pushes elsewhere."""
@@ -80,20 +101,26 @@ class IngesterProcess:
         """Finish pending work, then shut down.
 
         The settings, the operator's overrides and the shutdown marker determine whether the ingester flushes and
-        unregisters.
+        unregisters. If another process has taken the name, uploads everything and raises NameInUseError.
         """
         self._ending.set()
         self._commands.shutdown(wait=True)
         plan = self._plan()
+        fenced_by = self._runner.replica.fenced_by
         if self._ingester.phase is Phase.LEFT:
             shipped = True
+        elif fenced_by is not None:
+            shipped = self._ingester.leave(flush=True)
         else:
             self.announce_leaving()
             shipped = self._ingester.leave(plan.flush)
             self._finish(plan, shipped)
         self._ingester.close()
         self._status.close()
+        self._runner.close()
         log.info("ingester_stopped", ingester=self._ingester.instance, shipped=shipped)
+        if fenced_by is not None:
+            raise fenced_by
 
     def _plan(self) -> ShutdownPlan:
         return shutdown_plan(self._configured, self._marker.is_set, self._unregister)
@@ -105,6 +132,9 @@ class IngesterProcess:
         must remain, so that queriers know that some data is unavailable.
         """
         unregister = plan.unregister and shipped
+        if unregister:
+            with suppress(*SYNC_ERRORS):  # removing the ring entry then counts as forgetting, which is safe
+                self._runner.replica.leave()
         is_updated = self._lifecycler.finish(STORE_SECONDS, unregister, plan.clear_tokens)
         if is_updated and unregister and self._marker.unset():
             log.info("shutdown_prepared_done", ingester=self._ingester.instance)
@@ -138,7 +168,7 @@ class IngesterProcess:
         name = self._ingester.instance
         match command:
             case IngesterCommand.FLUSH:
-                self._ingester.maintenance.wake(flush=True)
+                self._ingester.start_flush()
                 return ActionResult(ActionOutcome.ACCEPTED, f"{name} is flushing and uploading its data.")
             case IngesterCommand.FLUSH_AND_WAIT:
                 return self._flushed()

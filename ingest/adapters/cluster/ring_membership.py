@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
+import redis
 
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.tenants.tenant_settings import TenantSettings
@@ -17,6 +19,7 @@ from ring.client import RingClient
 from ring.core.hashring import Snapshot
 from ring.core.replication import ReplicaSet as RingReplicaSet
 from ring.core.replication import RingRejection
+from ring.core.roster import Roster
 from ring.core.shard_report import ShardReport, shard_report
 from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tenant_shards import read_shard, write_shard
@@ -147,13 +150,17 @@ class RingReaders:
 
         Joining instances have no data yet and are excluded. Raises UnavailableError if the ring is empty.
         """
-        snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
-        shard = self._shard(snapshot, now_ms, tenant)
-        members = [instance for instance in shard.instances if instance.state is not InstanceState.JOINING]
+        (snapshot, roster), now_ms = self._ring.membership(), self._ring.now_ms()
+        rules = snapshot.rules
+        instances = self._shard(snapshot, now_ms, tenant).instances
+        if len(instances) < len(snapshot) and (displaced := roster.displaced(rules.replication)):
+            names = displaced.union(instance.id for instance in instances)
+            instances = tuple(instance for instance in snapshot.instances if instance.id in names)
+        members = [instance for instance in instances if instance.state is not InstanceState.JOINING]
         if not members:
             raise UnavailableError("The ring has no ingester to query.")
-        rules = snapshot.rules
-        missing: list[MissingSource] = []
+        absent = roster.absent(snapshot.ring)
+        missing = [MissingSource(name, "has not rejoined the ring") for name in absent]
         readable: list[str] = []
         for member in members:
             if member.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms):
@@ -161,8 +168,22 @@ class RingReaders:
             else:
                 age = (now_ms - member.heartbeat_ms) // 1000
                 missing.append(MissingSource(member.id, f"no heartbeat for {age} s"))
-        zones = {member.id: member.zone for member in members} if rules.zone_awareness_enabled else {}
-        return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
+        return ReadSet(
+            instances=tuple(readable),
+            missing=tuple(missing),
+            zones=rules.failure_domains({member.id: member.zone for member in members} | absent),
+            replication_factor=rules.replication_factor,
+            required=roster.required(rules.replication),
+            incarnations={name: member.incarnation for name, member in roster.members.items()},
+            newer=partial(self._newer, tenant, snapshot, roster),
+        )
+
+    def _newer(self, tenant: str, snapshot: Snapshot, roster: Roster) -> ReadSet | None:
+        try:
+            self._ring.catch_up()
+        except redis.RedisError as error:
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
+        return None if self._ring.membership() == (snapshot, roster) else self.read_set(tenant)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
         """Return the sub-ring to query for a tenant: the ingesters that may still have to upload some of its data."""

@@ -69,6 +69,7 @@ class RingView:
             ring.stale_seconds,
             ring.config.silence_ms,
             rejecting,
+            ring.roster,
         )
 
     def stale_seconds(self) -> float:

@@ -65,10 +65,13 @@ class PushQueue(QueueReader):
         write: Callable[[Sequence[WriteMessage]], Sequence[AddressedAck]],
         fetch_seconds: float = FETCH_SECONDS,
         pause_seconds: float = PAUSE_SECONDS,
+        before_acks: Callable[[], Command] | None = None,
     ) -> None:
+        """Create the consumer. ``before_acks`` returns a command to send ahead of each group of acks."""
         super().__init__(queue, pause_seconds)
         self._line = line
         self._write = write
+        self._before_acks = before_acks
         self._fetch_seconds = fetch_seconds
         self._pending_acks: Sequence[AddressedAck] = ()  #: sent with the next poll
 
@@ -115,6 +118,8 @@ class PushQueue(QueueReader):
         A failure to send an ack is ignored. The only effect is that the distributor waits until the push's deadline.
         """
         acks = ack_commands(self._pending_acks)
+        if acks and self._before_acks is not None:
+            acks = [self._before_acks(), *acks]
         replies = self._line.execute_each(*acks, *commands) if acks or commands else []
         errors = [reply for reply in replies[: len(acks)] if isinstance(reply, redis.RedisError)]
         if errors:

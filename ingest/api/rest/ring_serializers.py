@@ -109,6 +109,11 @@ class InstanceResponse(serializers.Serializer):
     token_list = serializers.ListField(child=serializers.IntegerField(), required=False)
     ownership = serializers.FloatField(help_text="Fraction of its zone's ring that the instance owns, from 0 to 1.")
     heartbeat_age_seconds = serializers.FloatField()
+    stop_risk = serializers.CharField(
+        allow_null=True,
+        allow_blank=True,
+        help_text="Why the instance must not be taken down now. Empty if that is safe, null if unknown.",
+    )
     queue_depth = serializers.IntegerField(
         allow_null=True, help_text="Number of push messages in the instance's queue. Null if unknown."
     )

@@ -23,7 +23,8 @@ from ingest.adapters.redis.keys import ingester_status_key
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.management.operator_name import operator_name
 from ingest.management.typed_options import whole_number
-from ingest.operations.health_status import HealthStatus
+from ingest.operations.facts import HealthFacts
+from ingest.operations.health_status import judge, stop_risks
 from ingest.operations.types import ActionResult, Actor, QueueAction
 from ring.config import RingConfig
 from ring.core.availability import Coverage
@@ -58,6 +59,11 @@ class Command(BaseCommand):
             ),
         )
         ready.add_argument("instance", nargs="?")
+        can_stop = actions.add_parser(
+            "can-stop",
+            help="exit with 0 if an ingester can be taken down now; otherwise print the risk and exit with 1",
+        )
+        can_stop.add_argument("instance")
         forget = actions.add_parser("forget", help="remove an instance that will not come back")
         forget.add_argument("instance")
         forget.add_argument(
@@ -97,7 +103,7 @@ class Command(BaseCommand):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run the subcommand."""
-        if options["action"] in ("status", "history", "ready"):
+        if options["action"] in ("status", "history", "ready", "can-stop"):
             self._inspect(options)
         else:
             self._act(options)
@@ -112,6 +118,8 @@ class Command(BaseCommand):
                     self._status(store, config, options["json"])
                 case "history":
                     self._history(store, options["json"], options["limit"])
+                case "can-stop":
+                    self._can_stop(store, options["instance"])
                 case "ready" if options["instance"] is None:
                     self._all_ready()
                 case "ready":
@@ -144,7 +152,7 @@ class Command(BaseCommand):
             case _:
                 result = actions.prepare_shutdown(actor, instance)
         self._report(result)
-        if options["action"] in ("read-only", "shutdown") and (verdict := _verdict()).pushes is not Coverage.ALL:
+        if options["action"] in ("read-only", "shutdown") and (verdict := judge(_facts())).pushes is not Coverage.ALL:
             for line in verdict.lines:
                 self.stdout.write(self.style.WARNING(line))
 
@@ -155,7 +163,7 @@ class Command(BaseCommand):
 
     def _all_ready(self) -> None:
         """Print the same lines as ``/ready``, and exit with 1 if the server is not ready."""
-        verdict = _verdict()
+        verdict = judge(_facts())
         for line in verdict.lines:
             self.stdout.write(line)
         if not verdict.is_ready:
@@ -171,21 +179,41 @@ class Command(BaseCommand):
         read_only = " It is read-only: it accepts no pushes." if entry is not None and entry.read_only else ""
         self.stdout.write(f"{instance} is ready.{read_only}")
 
+    def _can_stop(self, store: RedisRingStore, instance: str) -> None:
+        risk = stop_risks(_facts()).get(instance) if store.has(instance) else None
+        if risk is None:
+            raise CommandError(f"There is no instance {instance} in the ring.")
+        if risk:
+            self.stdout.write(f"Do not take {instance} down now. {risk}")
+            sys.exit(1)
+        self.stdout.write(f"{instance} can be taken down: pushes and queries continue, and no data is lost.")
+
     def _status(self, store: RedisRingStore, config: RingConfig, as_json: bool) -> None:
         loaded = store.load()
         snapshot = Snapshot(loaded.view.ring, config.rules)
         status = ring_status(
-            snapshot, loaded.view.ring_ms, config.name, loaded.view.revision, silence_ms=config.silence_ms
+            snapshot,
+            loaded.view.ring_ms,
+            config.name,
+            loaded.view.revision,
+            silence_ms=config.silence_ms,
+            roster=loaded.roster,
         )
         not_ready = {one.id: why_not_ready(_last_status(store.client, one.id)) for one in status.instances}
-        verdict = _verdict()
+        facts = _facts()
+        verdict, risks = judge(facts), stop_risks(facts)
         if as_json:
             health = {"problems": verdict.problems, "verdict": verdict.as_json()}
             document = {**status.as_json(), **health, "damaged": loaded.damaged, "why_not_ready": not_ready}
+            for member in document["instances"]:
+                member["stop_risk"] = risks.get(member["id"])
             self.stdout.write(json.dumps(document, indent=2))
             return
         for line in _table(status):
             self.stdout.write(line)
+        if risks:
+            safe = ", ".join(name for name, risk in risks.items() if not risk)
+            self.stdout.write(f"Can be taken down now, one at a time: {safe or 'none'}")
         for instance_id, why in not_ready.items():
             if why:
                 self.stdout.write(self.style.WARNING(f"{instance_id} is not ready: {why}"))
@@ -206,7 +234,7 @@ class Command(BaseCommand):
             self.stdout.write(f"{_time(entry.at_ms / 1000)}  {entry.instance_id}  {change}  {entry.reason}")
 
 
-def _verdict() -> HealthStatus:
+def _facts() -> HealthFacts:
     """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
     from ingest.wiring.health_status import check_once
 

@@ -121,6 +121,15 @@ class WalWriter:
                 total += self._path(number).stat().st_size if number <= segment else 0
         return total
 
+    def forget_missing_segments(self) -> bool:
+        """Return whether another program has deleted segments. If so, the next append starts a new one."""
+        present = [number for number in self._segments if self._path(number).exists()]
+        if present == self._segments:
+            return False
+        self._segments = present
+        self._retire()
+        return True
+
     def append(self, records: Sequence[tuple[int, Buffer]]) -> Position:
         """Write a batch of (kind, payload) records and return its position. The batch is not durable until ``sync``.
 
@@ -199,6 +208,9 @@ class WalWriter:
         number, salt = self._next, self._random_bytes(SALT_BYTES)
         path = self._path(number)
         try:
+            if not self._directory.exists():  # deleted while the WAL was open
+                self._directory.mkdir()
+                fsync_dir(self._directory.parent, self._files)
             fd = self._files.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND)
         except OSError as error:
             raise self._error(f"cannot create segment {number}", error) from error

@@ -9,6 +9,8 @@ import pytest
 from ingest.maintenance.backup.errors import BackupError
 from ingest.operations.types import ActionOutcome, ActionResult, Actor
 from ingest.wiring import backup, operations, processes
+from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
 
 
@@ -23,6 +25,9 @@ class SlowRing:
 
     def wait_until_ready(self, seconds: float) -> None:
         pass
+
+    def membership(self) -> tuple[Snapshot, Roster]:
+        return self.snapshot, NO_ROSTER
 
     def now_ms(self) -> int:
         return self._now_ms

@@ -59,6 +59,11 @@ def shown_health(cluster: Cluster) -> tuple[str, int]:
     return next(one["health"] for one in status["components"] if one["name"] == "ingester-1"), ring["healthy_count"]
 
 
+def open_heads(cluster: Cluster) -> dict[str, int | None]:
+    members = json.loads(cluster.request("GET", "/api/v1/ring")[1])["instances"]
+    return {member["id"]: member["status"].get("heads") for member in members}
+
+
 def each_outage_is_logged_once(cluster: Cluster, ingester: str) -> bool:
     """Return whether every recorded outage has ended. A busy machine may have caused an extra outage."""
     found = outages(cluster, ingester)
@@ -166,7 +171,12 @@ def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, cl
     """Delivery may repeat and reorder messages: real messages are taken from a queue, copied, shuffled and put back."""
     shuffle = random.Random(7)
     (pid,) = cluster.processes()["ingester-1"]
+    push_numbered(cluster, "earlier", [0])
+    wait_for(lambda: all(open_heads(cluster).values()), 60, "every ingester has a head")
     with stopped(pid):
+        # An ingester recognises repeats only within a head, so this upload must not come later.
+        uploaded = {"ingester-0": 0, "ingester-2": 0}
+        wait_for(lambda: open_heads(cluster).items() >= uploaded.items(), 60, "the others upload their heads")
         pushed = push_numbered(cluster, "twice", range(60))
         queue = write_queue("ingester-1")
         messages = client.lrange(queue, 0, -1)

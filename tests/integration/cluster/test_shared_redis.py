@@ -21,7 +21,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400
 
 RING = "second"
 #: The pattern of a Redis key that contains its ring's name.
-OF_THE_RING = re.compile(rf"{RING}/.+|phlare:ring:{RING}(:history)?|phlare:(payload|acks|reply):{RING}/.+")
+OF_THE_RING = re.compile(
+    rf"{RING}/.+|phlare:ring:{RING}(:history|:commits|:lease:.+)?|phlare:(payload|acks|reply):{RING}/.+"
+)
 DATABASE = 3
 #: The limit for "within seconds". Agents' retries hide a delay of this length.
 RESUMED_SECONDS = 15.0

@@ -247,3 +247,18 @@ def test_process_with_a_zero_file_size_limit_still_serves_reads(tmp_path: Path) 
         "last": AckCode.STORED,
     }
     assert {1, 2, 3} <= held(open_store(tmp_path / "ingester", FaultyFiles())).keys()
+
+
+def test_the_store_is_read_only_for_as_long_as_its_wal_fails(tmp_path: Path) -> None:
+    store = new_store(tmp_path, FaultyFiles())
+    store.open()
+    (tmp_path / "wal").rmdir()
+    (tmp_path / "wal").touch()  # the rest of the disk still works
+    assert store.commit([payload(1)]) == [LOG_FAILED]
+    store.check_disk()
+    assert "Cannot write to the WAL" in store.status().read_only_reason
+    (tmp_path / "wal").unlink()
+    store.check_disk()
+    assert not store.status().read_only
+    assert store.commit([payload(1)]) == [STORED]
+    store.close()

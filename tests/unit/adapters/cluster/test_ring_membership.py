@@ -13,6 +13,7 @@ from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.querier.types import UnavailableError
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.tenant_shards import write_shard
 from ring.core.tokens import token_for
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, spaced
@@ -29,6 +30,9 @@ class FixedRing:
 
     snapshot: Snapshot
     at_ms: int = NOW_MS
+
+    def membership(self) -> tuple[Snapshot, Roster]:
+        return self.snapshot, NO_ROSTER
 
     def now_ms(self) -> int:
         return self.at_ms

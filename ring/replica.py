@@ -1,0 +1,320 @@
+"""An ingester's part in the invariant of :mod:`ring.core.roster`: it reports its own losses, and repairs others'.
+
+A disk is *intact* if the last process under the name wrote it, and if it has every commit that was acknowledged. For
+the second check, the number of commits is stored on the disk, and is sent to Redis ahead of the acks. Any doubt counts
+as a loss, which costs only an early upload.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import struct
+import threading
+import zlib
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+from typing import Protocol
+
+import redis
+
+from ring.config import RingConfig
+from ring.core.desc import Instance
+from ring.core.replication import UNREPLICATED, Replication
+from ring.core.roster import NO_ROSTER, Repair, Roster, RosterMember
+from ring.errors import NameInUseError, RingError
+from ring.lease import NameLease
+from ring.redis_store import LoadedRing, RedisRingStore
+
+logger = logging.getLogger(__name__)
+
+SYNC_ERRORS = (redis.RedisError, OSError, RingError)
+#: Data that was sent with other settings than the ingester's is uploaded once no more has arrived for this long.
+#: Uploading after each push would create many small blocks while the web processes are restarted.
+OLD_SETTINGS_SECONDS = 60.0
+#: How long a distributor may still use the previous version of the ring.
+STALE_VIEW_SECONDS = 2.0
+#: Stands for the checksum of tokens that are about to be published.
+_MOVING = -1
+
+
+class ReplicaDisk(Protocol):
+    """The state that is stored beside the WAL. Writes fail silently, so that a full disk still serves reads."""
+
+    def load(self) -> tuple[Roster, int]:
+        """Return the saved roster and commit count, or ``NO_ROSTER`` and 0."""
+
+    def save_roster(self, roster: Roster) -> None: ...
+
+    def save_commits(self, commits: int) -> None: ...
+
+
+class Uploader(Protocol):
+    """Moves an ingester's data to the bucket."""
+
+    def pending_parts(self) -> frozenset[str]:
+        """Return the ids of the heads and blocks that are not in the catalogue."""
+
+    def start_flush(self) -> None:
+        """Start uploading all of them, and retry until that succeeds."""
+
+
+class Replica:
+    """Maintains one ingester's lease and its record in the roster. Thread-safe.
+
+    Call ``try_claim`` until it succeeds, then ``sync`` every second, and ``opened`` after the WAL replay.
+    """
+
+    def __init__(
+        self,
+        store: RedisRingStore,
+        config: RingConfig,
+        lease: NameLease,
+        disk: ReplicaDisk,
+        uploader: Uploader,
+        push_deadline_seconds: float,
+        clock_seconds: Callable[[], float],
+    ) -> None:
+        self._store = store
+        self._config = config
+        self._configured = config.rules.replication
+        self._lease = lease
+        self._name = lease.name
+        self._disk = disk
+        self._uploader = uploader
+        # A push that a lost disk has acknowledged can still reach its quorum here, until its deadline.
+        self._settle_seconds = push_deadline_seconds + STALE_VIEW_SECONDS
+        self._clock_seconds = clock_seconds
+        self._lock, self._commit_lock = threading.RLock(), threading.Lock()
+        self._saved, self.commits = disk.load()
+        self._loaded: LoadedRing | None = None
+        self._is_open = self._has_left = self._has_unknown_data = self._has_unreported_loss = False
+        self._last_write_seconds: dict[Replication, float] = {}
+        self._admitted: set[Replication] = set()  # must be in the roster
+        self._recorded: frozenset[Replication] = frozenset()  # are in the roster, so that writes need not wait
+        self._repair: tuple[Repair, float] | None = None  # the latest request, and when it was first read
+        self._absent_since_seconds: dict[str, float] = {}
+        self._uploads: dict[Repair | Replication, frozenset[str]] = {}  # the parts that each record waits for
+        self._silent: Collection[str] = ()
+        #: Whether a copy of this directory may have been used elsewhere. The two then have heads with the same ids.
+        self.may_be_copy = False
+        self.fenced_by: NameInUseError | None = None  #: set for good once another process has the name
+
+    # ------------------------------------------------------------------------------------------------- lifecycle
+
+    def try_claim(self, commits_elsewhere: Callable[[], int] = int) -> bool:
+        """Take the name and check the disk. Return False if the caller must try again. Raises ``SYNC_ERRORS``.
+
+        ``commits_elsewhere`` returns the commit count on the ingester's own Redis, if it has one.
+        """
+        with self._lock:
+            if not self._lease.try_acquire():
+                return False
+            records = (roster.members.get(self._name) for roster in (self._saved, self._store.load().roster))
+            directories = {record.directory for record in records if record is not None}
+            self.may_be_copy |= bool(directories - {self._lease.holder.directory_lock})
+            acknowledged = self._store.commits(self._name)
+            highest = max(self.commits, acknowledged or 0, commits_elsewhere())
+            self._has_unreported_loss = acknowledged is None or self.commits < highest
+            self._update_roster()
+            self.commits = highest
+            self._disk.save_commits(highest)
+            return True
+
+    def opened(self, is_damaged: bool) -> None:
+        """Record the end of the WAL replay. The next ``sync`` reports it, and the ingester serves only after that."""
+        with self._lock:
+            self._is_open = True
+            self._has_unreported_loss |= is_damaged
+            self._has_unknown_data &= bool(self._uploader.pending_parts())
+            self._lease.invalidate()
+
+    def files_lost(self) -> None:
+        """Handle the loss of WAL files whose data is still in memory."""
+        with self._lock:
+            self._has_unreported_loss = True
+        self._uploader.start_flush()
+
+    def sync(self, next_entry: Instance | None = None) -> None:
+        """Renew the lease, update the roster and advance repairs. Raises ``SYNC_ERRORS``.
+
+        ``next_entry`` is a ring entry that the ingester is about to publish.
+        """
+        with self._lock:
+            if self.fenced_by is not None:
+                raise self.fenced_by
+            try:
+                self._lease.renew(self._is_open)
+                if not self._has_left:
+                    loaded = self._update_roster(next_entry)
+                    self._store.record_commits(self._name, self.commits)
+                    self._watch_peers(loaded)
+            except SYNC_ERRORS as error:
+                self._lease.invalidate()
+                if isinstance(error, NameInUseError):
+                    self.fenced_by = error
+                raise
+
+    def leave(self) -> None:
+        """Leave the roster. Everything must be uploaded, and no more writes be accepted. Raises ``SYNC_ERRORS``."""
+        with self._lock:
+            self.sync()
+            self._store.update_roster(lambda roster: roster.without(self._name))
+            self._has_left = True
+            self._disk.save_roster(NO_ROSTER)
+
+    def release(self) -> None:
+        """Free the name at the end of the process."""
+        with self._lock, suppress(*SYNC_ERRORS):
+            self._lease.release()
+
+    # --------------------------------------------------------------------------------------------------- serving
+
+    def why_not_serving(self) -> str:
+        """Return why the ingester must not respond under its name, or an empty string."""
+        try:
+            if self._has_unreported_loss or not self._lease.is_valid:
+                self.sync()
+        except SYNC_ERRORS as error:
+            return str(error) or type(error).__name__
+        return ""
+
+    def admit(self, replication: Replication | None, needs_lease: bool) -> bool:
+        """Record how a write was sent, and return whether it may be stored. None stands for the ingester's settings.
+
+        ``needs_lease`` is false for pushes on a zone's own Redis, which continue while the main Redis is unavailable.
+        """
+        replication = replication or self._configured
+        self._last_write_seconds[replication] = self._clock_seconds()
+        if replication in self._recorded:
+            return True
+        if not needs_lease and not self._lease.is_valid and replication == self._configured:
+            self._admitted.add(replication)
+            return True
+        with self._lock, suppress(*SYNC_ERRORS):
+            self._uploads.pop(replication, None)
+            self._admitted.add(replication)
+            self.sync()
+            self._recorded |= {replication}
+        return replication in self._recorded
+
+    def committed(self) -> None:
+        """Count a commit, after its fsync and before its acks."""
+        with self._commit_lock:
+            self._disk.save_commits(self.commits + 1)
+            self.commits += 1
+
+    # ---------------------------------------------------------------------------------------------------- roster
+
+    def _update_roster(self, next_entry: Instance | None = None) -> LoadedRing:
+        if self._loaded is None or self._loaded.version != self._store.version():
+            self._loaded = self._store.load()
+        loaded = self._loaded
+        entry = loaded.view.ring.get(self._name)
+        uploaded = self._advance_uploads(loaded.roster)
+
+        def change(roster: Roster) -> Roster:
+            roster = self._with_own_record(self._restored(roster), uploaded, has_entry=entry is not None)
+            return _with_position(roster, next_entry or entry, is_published=next_entry is None)
+
+        roster = loaded.roster if change(loaded.roster) == loaded.roster else self._store.update_roster(change)
+        if roster != self._saved or self._has_unreported_loss:
+            self._disk.save_roster(roster)
+            self._saved = roster
+        self._has_unreported_loss = False
+        self._has_unknown_data &= not self._is_open
+        return loaded
+
+    def _restored(self, roster: Roster) -> Roster:
+        """Merge the saved copy into ``roster`` if Redis was emptied, or went back to an earlier state."""
+        saved, holder = self._saved, self._lease.holder
+        if not roster.id or (roster.id == saved.id and roster.version < saved.version):
+            # The new id makes the other ingesters merge their copies too.
+            roster = replace(roster, id=f"{holder.incarnation}.{holder.renewals}", version=saved.version)
+        return roster if roster.id == saved.id else roster.merged(saved)
+
+    def _with_own_record(self, roster: Roster, uploaded: Collection[Repair | Replication], has_entry: bool) -> Roster:
+        incarnation, directory = self._lease.holder.incarnation, self._lease.holder.directory_lock
+        member, saved = roster.members.get(self._name), self._saved.members.get(self._name)
+        unknown = UNREPLICATED if self._configured.factor > 1 else self._configured
+        if member is None:
+            if not self._is_open:
+                return roster
+            if has_entry and self._has_unreported_loss:  # its predecessor ran a release without a roster
+                roster = roster.after_loss(self._name)
+            # The ingester was forgotten or upgraded, so nothing is known about the replicas of its data.
+            replications = frozenset({unknown} if self._uploader.pending_parts() else ()) | self._admitted
+            return roster.with_member(self._name, RosterMember(incarnation, directory, replications=replications))
+        is_same_disk = member.incarnation == incarnation or (
+            saved is not None and saved.incarnation == member.incarnation
+        )
+        if self._has_unreported_loss or not is_same_disk:
+            roster = roster.after_loss(self._name)
+            self._has_unknown_data |= not self._is_open  # an older disk may have data that the record does not cover
+        replications = member.replications.difference(uploaded) | self._admitted
+        if self._has_unknown_data and self._is_open:
+            replications |= {unknown}
+        repair = None if member.repair in uploaded else member.repair
+        updated = replace(
+            member, incarnation=incarnation, directory=directory, replications=replications, repair=repair
+        )
+        return roster if updated == member else roster.with_member(self._name, updated)
+
+    # --------------------------------------------------------------------------------------------------- repairs
+
+    def _advance_uploads(self, roster: Roster) -> set[Repair | Replication]:
+        """Start the uploads that the own record calls for, and return those of its items whose data is uploaded."""
+        member = roster.members.get(self._name)
+        if member is None or not self._is_open:
+            return set()
+        due: list[Repair | Replication] = list(filter(self._try_retire, member.replications - {self._configured}))
+        if member.repair is not None:
+            if self._repair is None or self._repair[0] != member.repair:
+                self._repair = member.repair, self._clock_seconds()
+                logger.info("ring repair started instance=%s cause=%s", self._name, member.repair.cause)
+                self._uploader.start_flush()
+            if self._clock_seconds() - self._repair[1] >= self._settle_seconds:
+                due.append(member.repair)
+        pending = self._uploader.pending_parts() if due else frozenset()
+        if pending and not self._uploads.keys() >= set(due):
+            self._uploader.start_flush()
+        self._uploads = {item: self._uploads.get(item, pending) & pending for item in due}
+        return {item for item, parts in self._uploads.items() if not parts}
+
+    def _try_retire(self, replication: Replication) -> bool:
+        """Return whether writes with ``replication`` have ceased. If so, ``admit`` must record the next one again."""
+        # ``admit`` takes no lock. It writes the time and then reads the set, so the order here is the reverse.
+        recorded, self._recorded = self._recorded, self._recorded - {replication}
+        if self._clock_seconds() - self._last_write_seconds.get(replication, -math.inf) >= OLD_SETTINGS_SECONDS:
+            self._admitted.discard(replication)
+            return True
+        self._recorded = recorded
+        return False
+
+    def _watch_peers(self, loaded: LoadedRing) -> None:
+        """Upload when a peer's heartbeats stop, in case it never returns. Apply auto-forget to absent members."""
+        if not self._is_open:
+            return
+        silent = loaded.silent.keys() - {self._name}
+        if silent.difference(self._silent) and self._configured.factor > 1:
+            self._uploader.start_flush()
+        self._silent = silent
+        if self._config.auto_forget_seconds:
+            now_seconds = self._clock_seconds()
+            absent = loaded.roster.members.keys() - loaded.view.ring.instances.keys()
+            self._absent_since_seconds = {name: self._absent_since_seconds.get(name, now_seconds) for name in absent}
+            for name, since_seconds in self._absent_since_seconds.items():
+                if now_seconds - since_seconds > self._config.auto_forget_seconds:
+                    self._store.remove(name, f"forgotten by {self._name}: absent for too long")
+
+
+def _with_position(roster: Roster, entry: Instance | None, is_published: bool) -> Roster:
+    if entry is None or not entry.tokens or entry.id not in roster.members:
+        return roster
+    recorded = roster.members[entry.id].tokens_checksum
+    checksum = zlib.crc32(struct.pack(f"<{len(entry.tokens)}I", *entry.tokens))
+    if is_published or checksum == recorded:
+        return roster.with_position(entry.id, entry.zone, checksum)
+    # An update of the roster makes the lifecycler draw new tokens and retry. That retry must not cause another update.
+    return roster if recorded is None else roster.with_position(entry.id, entry.zone, _MOVING)
