@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak model replay fuzz browser pythons cpython-tests wheels clean distclean
+.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak model simulate replay fuzz browser pythons cpython-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -122,6 +122,9 @@ soak: $(VENV)/dev.stamp  ## Watch memory under load, e.g. make soak ARGS="--minu
 
 model: kernels  ## Compare every reader with a reference model on real processes, e.g. make model ARGS="--seed 7 --episodes 1"
 	$(BIN)/python -m tests.soak.model $(ARGS)
+
+simulate: $(VENV)/dev.stamp  ## Play 10 000 simulated histories of cluster faults, or ARGS="--seed 7 --histories 1"
+	$(BIN)/python -m tests.soak.simulation $(ARGS)
 
 replay: $(VENV)/dev.stamp  ## Replay a log of 1 GiB and compare its memory with what came before, or ARGS="--bytes 4GiB"
 	$(BIN)/python -m tests.soak.replay $(ARGS)

@@ -21,7 +21,7 @@ A, P, J, L = InstanceState.ACTIVE, InstanceState.PENDING, InstanceState.JOINING,
 
 
 @dataclass
-class Shop:
+class MemoryStore:
     """A ring store in memory, with the conditions of the real one."""
 
     ring: RingDesc = field(default_factory=RingDesc)
@@ -44,12 +44,12 @@ class Shop:
         return True
 
 
-class Life(RuleBasedStateMachine):
+class LifecycleMachine(RuleBasedStateMachine):
     """Three instances of one ring under any order of events, with crashes, wiped stores and lost replies."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.shop = Shop()
+        self.store = MemoryStore()
         self.rng = random.Random(0)
         self.clock_ms = 0
         self.members: dict[str, Membership] = {}
@@ -57,17 +57,17 @@ class Life(RuleBasedStateMachine):
 
     def apply(self, name: str, step: Step, lost_after: int | None) -> None:
         """Run a step. The connection breaks at instruction number ``lost_after``, after the store has applied it."""
-        before = self.shop.ring.get(name)
+        before = self.store.ring.get(name)
         running = name in self.members
         for number, instruction in enumerate(step.instructions):
             if isinstance(instruction, SaveTokens):
                 self.files[name] = instruction.tokens
-            elif not self.shop.carry_out(instruction):
+            elif not self.store.carry_out(instruction):
                 return
             if number == lost_after:
-                self.check_edge(before, self.shop.ring.get(name), running)
+                self.check_edge(before, self.store.ring.get(name), running)
                 return
-        self.check_edge(before, self.shop.ring.get(name), running)
+        self.check_edge(before, self.store.ring.get(name), running)
         self.members[name] = step.membership
 
     def check_edge(self, before: Instance | None, after: Instance | None, running: bool) -> None:
@@ -100,7 +100,7 @@ class Life(RuleBasedStateMachine):
             joins_after=data.draw(st.sampled_from(["", *"abc".replace(name, "")])),
             can_join_timeout_ms=40,
         )
-        step = lifecycle.start(made, self.shop.view(), self.files.get(name, ()), self.clock_ms, self.rng)
+        step = lifecycle.start(made, self.store.view(), self.files.get(name, ()), self.clock_ms, self.rng)
         self.apply(name, step, lost)
         if name in self.members:
             self.go(name, moves)
@@ -114,26 +114,26 @@ class Life(RuleBasedStateMachine):
         """Let one instance poll the ring or send heartbeats a few times."""
         for move, lost, pass_ms in moves:
             self.clock_ms += pass_ms
-            self.shop.now_ms += pass_ms
+            self.store.now_ms += pass_ms
             membership = self.members[name]
             if move == "poll":
-                step = lifecycle.poll(membership, self.shop.view(), self.clock_ms, self.rng)
+                step = lifecycle.poll(membership, self.store.view(), self.clock_ms, self.rng)
             else:
-                step = lifecycle.beat(membership, self.shop.ring.get(name), self.shop.now_ms, self.clock_ms)
+                step = lifecycle.beat(membership, self.store.ring.get(name), self.store.now_ms, self.clock_ms)
             self.apply(name, step, lost)
 
     @precondition(lambda self: self.members)
     @rule(data=st.data(), lost=lost)
     def leave(self, data: st.DataObject, lost: int | None) -> None:
         name = data.draw(st.sampled_from(sorted(self.members)))
-        self.apply(name, lifecycle.leave(self.members[name], self.shop.ring.get(name), self.shop.now_ms), lost)
+        self.apply(name, lifecycle.leave(self.members[name], self.store.ring.get(name), self.store.now_ms), lost)
 
     @precondition(lambda self: self.members)
     @rule(data=st.data())
     def finish(self, data: st.DataObject) -> None:
         name = data.draw(st.sampled_from(sorted(self.members)))
         for instruction in lifecycle.finish(self.members.pop(name)):
-            self.shop.carry_out(instruction)
+            self.store.carry_out(instruction)
 
     @precondition(lambda self: self.members)
     @rule(data=st.data())
@@ -142,15 +142,15 @@ class Life(RuleBasedStateMachine):
 
     @rule()
     def wipe(self) -> None:
-        self.shop.ring = RingDesc()
-        self.shop.revision = 0
+        self.store.ring = RingDesc()
+        self.store.revision = 0
 
     @rule(name=st.sampled_from(["a", "b", "c"]))
     def set_read_only(self, name: str) -> None:
-        entry = self.shop.ring.get(name)
+        entry = self.store.ring.get(name)
         if entry is not None:
-            self.shop.ring = with_instance(self.shop.ring, replace(entry, read_only=not entry.read_only))
-            self.shop.revision += 1
+            self.store.ring = with_instance(self.store.ring, replace(entry, read_only=not entry.read_only))
+            self.store.revision += 1
 
     @invariant()
     def every_membership_is_sound(self) -> None:
@@ -159,7 +159,7 @@ class Life(RuleBasedStateMachine):
 
     @invariant()
     def an_active_entry_has_tokens(self) -> None:
-        for entry in self.shop.ring:
+        for entry in self.store.ring:
             assert entry.tokens or entry.state is P
 
     def teardown(self) -> None:
@@ -167,16 +167,16 @@ class Life(RuleBasedStateMachine):
         for _ in range(6):
             self.clock_ms += 200
             for name in sorted(self.members):
-                self.apply(name, lifecycle.poll(self.members[name], self.shop.view(), self.clock_ms, self.rng), None)
-                found = self.shop.ring.get(name)
-                self.apply(name, lifecycle.beat(self.members[name], found, self.shop.now_ms, self.clock_ms), None)
+                self.apply(name, lifecycle.poll(self.members[name], self.store.view(), self.clock_ms, self.rng), None)
+                found = self.store.ring.get(name)
+                self.apply(name, lifecycle.beat(self.members[name], found, self.store.now_ms, self.clock_ms), None)
         for name, membership in self.members.items():
-            entry = self.shop.ring.get(name)
+            entry = self.store.ring.get(name)
             assert entry == membership.entry
             gave_up = membership.state in (P, J) and membership.due_ms() is None
             assert gave_up or membership.state in (A, L)
-            assert attributed_tokens(self.shop.ring, name) or membership.state is P
+            assert attributed_tokens(self.store.ring, name) or membership.state is P
 
 
-Life.TestCase.settings = settings(stateful_step_count=20)
-TestEveryInterleaving = Life.TestCase
+LifecycleMachine.TestCase.settings = settings(stateful_step_count=20)
+TestEveryInterleaving = LifecycleMachine.TestCase

@@ -83,7 +83,7 @@ def test_read_shard_covers_the_previous_write_shard_after_a_zone_is_added() -> N
 
 
 @dataclass
-class Life:
+class ShardHistory:
     """A ring and a tenant's shard sizes over simulated time; records which instances accepted writes, and when."""
 
     rng: random.Random
@@ -135,16 +135,16 @@ class Life:
 
 @given(seed=st.integers(0, 1 << 32))
 def test_every_instance_written_within_the_look_back_is_read(seed: int) -> None:
-    life = Life(random.Random(seed))
-    life.ring = RingDesc.of(replace(one, registered_ms=1) for one in random_ring(12, "abc", tokens=16, seed=seed))
-    life.own = changes((1, 3))
+    history = ShardHistory(random.Random(seed))
+    history.ring = RingDesc.of(replace(one, registered_ms=1) for one in random_ring(12, "abc", tokens=16, seed=seed))
+    history.own = changes((1, 3))
     for _ in range(40):
-        life.step()
-        since_ms = life.now_ms - HOUR_MS
-        size = covering_size(life.own, life.defaults, since_ms - WRITER_LAG_MS)
-        read = set(read_shard(snapshot(life.ring, zones=True), "tenant-1", size, since_ms).ring.instances)
-        took = {name for at_ms, names in life.owners if at_ms >= since_ms for name in names}
-        assert took & life.ring.instances.keys() <= read
+        history.step()
+        since_ms = history.now_ms - HOUR_MS
+        size = covering_size(history.own, history.defaults, since_ms - WRITER_LAG_MS)
+        read = set(read_shard(snapshot(history.ring, zones=True), "tenant-1", size, since_ms).ring.instances)
+        took = {name for at_ms, names in history.owners if at_ms >= since_ms for name in names}
+        assert took & history.ring.instances.keys() <= read
 
 
 def test_read_shard_has_the_configured_size_after_a_lookback_without_changes() -> None:

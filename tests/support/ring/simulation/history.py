@@ -1,0 +1,370 @@
+"""A deterministic simulation of a cluster: one seed gives one history of pushes, queries and faults.
+
+Invariants:
+
+1. A successful query has every acknowledged profile of which a copy still exists, exactly once.
+2. Losing the disk of an ingester that "can be taken down" loses nothing.
+3. A clone does not end an ingester that reaches Redis.
+4. After the faults, health returns to ``ok``. With three replicas, queries then survive the loss of any ingester.
+
+The faults stay within the conditions in docs/explanation/guarantees.md.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections import Counter
+from dataclasses import replace
+
+from ingest.distributor.batcher import Write
+from ingest.operations.health_status import HealthState, judge, stop_risks
+from ingest.querier.ports import BUCKET
+from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
+from ring.config import RingConfig
+from ring.core.quorum import QuorumOutcome
+from ring.core.shard_sizes import SizeChange
+from tests.support.ring.simulation.ingester import PUSH_DEADLINE_SECONDS, Machine, SimulatedIngester
+from tests.support.ring.simulation.storage import Bucket, Disk, execute
+from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
+from tests.support.ring.simulation.web import LOOKBACK_SECONDS, SimulatedWeb
+
+STEPS = 24
+ZONES = "abc"
+
+
+class InvariantError(AssertionError):
+    """The message has the seed and the history."""
+
+
+class RingSimulation:
+    """One history."""
+
+    def __init__(self, seed: int) -> None:
+        self.seed, self.rng = seed, random.Random(seed)
+        self.history: list[str] = []
+        self.counts = Counter[str]()
+        self.redis, self.bucket = SimulatedRedis(), Bucket()
+        self.operator = MemoryRingStore(self.redis)
+        self.config = RingConfig(
+            replication_factor=self.rng.choice((1, 3, 3, 3)),
+            zone_awareness_enabled=self.rng.random() < 0.7,
+            heartbeat_timeout_seconds=20,
+            tokens_per_instance=3,
+        )
+        self.shard_sizes = [SizeChange(1, self.rng.choice((0, 3)))]
+        self._hosts, self._web_ids, self._profiles = itertools.count(), itertools.count(), itertools.count(1)
+        self.machines: list[Machine] = []
+        self.owners: dict[str, Machine] = {}  #: by name; only the disks of these machines count as copies
+        self.unreported_losses: set[str] = set()
+        self.in_flight: list[tuple[int, Write, float]] = []  #: profile, write, deadline
+        self.acknowledged: set[int] = set()
+        self.webs = [self._new_web(), self._new_web()]
+        self._expected: set[int] = set()  # what the running query must return
+        self._undisturbed: set[SimulatedIngester] = set()  # served and reached Redis at their last tick
+        # Swarm testing: with a few kinds of faults per history, their combinations occur far more often.
+        self.faults = self.rng.sample(FAULTS, self.rng.randint(2, 6))
+
+    def run(self) -> None:
+        """Play the history. Raises InvariantError."""
+        self._log(f"{self.config.rules.replication}, shard size {self.shard_sizes[0].size}")
+        for number in range(self.rng.choice((self.config.replication_factor, 3, 4, 6))):
+            self._add_machine(ZONES[number % 3])
+        while not all(process.is_open for process in self._processes()):
+            self._tick()
+        self._tick(2 * LOOKBACK_SECONDS)  # so that read shards are no larger than write shards
+        for web in self.webs:
+            web.refresh()
+        for _ in range(STEPS):
+            self.rng.choices((self.push, self.query, self.wait, self.fault, self.resume), (6, 4, 4, 5, 2))[0]()
+        self._check_recovery()
+
+    # -------------------------------------------------------------------------------------------------- workload
+
+    def push(self) -> None:
+        profile = next(self._profiles)
+        if write := self.rng.choice(self.webs).push(profile):
+            self._log(f"push {profile} to {' '.join(write.replicas.instances)}")
+            self.in_flight.append((profile, write, self.redis.seconds() + PUSH_DEADLINE_SECONDS))
+            if self.rng.random() < 0.3:
+                self.redis.content.queues[self.rng.choice(write.replicas.instances)].clear()  # lost or expired
+            self._deliver()
+
+    def query(self) -> bool:
+        """Check the first invariant, and return whether the query succeeded."""
+        op, expected = self.rng.choice((ReadOp.MERGE, ReadOp.SAMPLES)), self._surviving()
+        self._log(f"query {op}")
+        self._expected = expected
+        result = self.rng.choice(self.webs).query(op, self.rng.randrange(6))
+        self.counts["failed queries" if result is None else "complete queries"] += 1
+        if result is None:
+            return False
+        counted = Counter(int(profile) for reply in result.replies for profile in reply.strings)
+        missing = sorted((expected & self._surviving()) - counted.keys())
+        self._check(not missing, f"the result of {result.sources.asked} lacks {missing}")
+        doubled = [profile for profile, count in counted.items() if count > 1 and op is ReadOp.MERGE]
+        self._check(not doubled, f"the result has duplicates of {doubled}")
+        return True
+
+    def wait(self) -> None:
+        ticks = self.rng.choice((1, 1, 2, 6))
+        self._log(f"wait {2 * ticks} s")
+        for _ in range(ticks):
+            self._tick()
+
+    def fault(self) -> None:
+        fault, machine = self.rng.choice(self.faults), self.rng.choice(self.machines)
+        self._log(f"{fault.__name__} {machine.name} on {machine.host}")
+        self.counts["faults"] += 1
+        fault(self, machine)
+
+    def resume(self) -> None:
+        self._log("end partitions, start all")
+        for machine in self.machines:
+            self._start(machine).store.is_connected = True
+
+    # ---------------------------------------------------------------------------------------------------- faults
+
+    def kill(self, machine: Machine) -> None:
+        machine.process = None
+
+    def restart(self, machine: Machine) -> None:
+        if machine.process and machine.process.is_open:
+            machine.process.stop(flushes=self.rng.random() < 0.5)
+        self.kill(machine)
+        self._start(machine)
+
+    def partition(self, machine: Machine) -> None:
+        if machine.process:
+            machine.process.store.is_connected = False
+
+    def upload(self, machine: Machine) -> None:
+        if machine.process and machine.process.is_open:
+            machine.process.flush()
+
+    def toggle_bucket(self, _: Machine) -> None:
+        self.bucket.accepts_uploads = not self.bucket.accepts_uploads
+
+    def toggle_read_only(self, machine: Machine) -> None:
+        self.operator.set_read_only(machine.name, self.rng.random() < 0.6, "")
+
+    def lose_disk(self, machine: Machine) -> None:
+        self._replace_disk(machine, Disk())
+
+    def restore_disk(self, machine: Machine) -> None:
+        self._replace_disk(machine, machine.backup.copy())
+
+    def clone(self, machine: Machine) -> None:
+        disk = self.rng.choice((Disk(), machine.disk.copy()))
+        self.machines.append(Machine(f"host{next(self._hosts)}", machine.name, machine.zone, disk))
+        self._start(self.machines[-1])
+
+    def scale_up(self, _: Machine) -> None:
+        self._add_machine(self.rng.choice(f"{ZONES}d"))
+
+    def scale_down(self, machine: Machine) -> None:
+        process = machine.process
+        if len(self.machines) > 2 and process and process.is_open and process.stop(flushes=True):
+            self.machines.remove(machine)
+
+    def forget(self, machine: Machine) -> None:
+        """Give up a machine, which may nevertheless return."""
+        for namesake in self.machines:
+            if namesake.name == machine.name:
+                self.kill(namesake)
+        self.owners.pop(machine.name, None)
+        self.operator.remove(machine.name, "")
+
+    def change_zone(self, machine: Machine) -> None:
+        machine.zone = self.rng.choice(ZONES)
+        self.restart(machine)
+
+    def change_tokens(self, machine: Machine) -> None:
+        self.config = replace(self.config, tokens_per_instance=self.rng.choice((1, 3, 8)))
+        self.restart(machine)
+
+    def change_replication(self, _: Machine) -> None:
+        """Change the settings, and restart only one web process. All others get them at their next start."""
+        factor, is_zone_aware = self.rng.choice((1, 2, 3, 3, 5)), self.rng.random() < 0.7
+        self.config = replace(self.config, replication_factor=factor, zone_awareness_enabled=is_zone_aware)
+        self._log(str(self.config.rules.replication))
+        self.webs = [self.webs[1], self._new_web()]
+
+    def change_shard_size(self, _: Machine) -> None:
+        self.shard_sizes.append(SizeChange(self.redis.now_ms, self.rng.choice((0, 1, 3, 6))))
+
+    def empty_redis(self, _: Machine) -> None:
+        if self._witness():
+            self.redis.restart_empty()
+            if self.rng.random() < 0.5:
+                self.webs = [self.webs[1], self._new_web()]
+            self._tick()
+
+    def power_cut(self, machine: Machine) -> None:
+        """End all processes and Redis. One disk may be replaced, and some machines stay off."""
+        if not (witness := self._witness()):
+            return
+        for other in self.machines:
+            self.kill(other)
+        self.redis.restart_empty()
+        self.webs = [self._new_web(), self._new_web()]
+        if machine is not witness:
+            machine.disk = self.rng.choice((machine.disk, machine.backup.copy(), Disk()))
+            self.unreported_losses.add(machine.name)
+        for other in self.machines:
+            if other is witness or (other.name != witness.name and self.rng.random() < 0.7):
+                self._start(other)
+        self._tick()
+
+    # -------------------------------------------------------------------------------------------------- recovery
+
+    def _check_recovery(self) -> None:
+        self._log("recovery")
+        self.faults, self.bucket.accepts_uploads = [], True
+        self.config = replace(self.config, replication_factor=3)
+        self.webs = [self._new_web()]
+        by_name = {machine.name: machine for machine in self.machines}
+        by_name |= {name: machine for name, machine in self.owners.items() if machine in self.machines}
+        self.machines = list(by_name.values())
+        for zone in sorted(set(ZONES) - {machine.zone for machine in self.machines}):
+            self._add_machine(zone)
+        for process in self._processes():
+            if process.config != self.config:
+                self.kill(process.machine)
+        for _ in range(30):
+            self.resume()
+            self._tick(10)
+            for name in self.redis.content.roster.members.keys() - {machine.name for machine in self.machines}:
+                self.operator.remove(name, "restored from an outdated copy of the roster")
+            for machine in self.machines:
+                self.operator.set_read_only(machine.name, False, "")
+            is_running = all(machine.process and machine.process.is_open for machine in self.machines)
+            if is_running and not self.redis.content.roster.required(self.config.rules.replication):
+                break
+        health = judge(self.webs[0].health_facts())
+        self._check(health.state is HealthState.OK and is_running, f"no recovery: {health.lines}")
+        before, victim = self._surviving(), self.rng.choice(self.machines)
+        victim.process, victim.disk = None, Disk()
+        self._check(self._surviving() == before, f"only {victim.name} had a profile, although health was ok")
+        self._check(self.query(), f"a query fails without {victim.name}")
+
+    # --------------------------------------------------------------------------------------------------- details
+
+    def _tick(self, seconds: int = 2) -> None:
+        self.redis.now_ms += 1000 * seconds
+        processes = self._processes()
+        for process in self.rng.sample(processes, len(processes)):
+            self._tick_process(process)
+        self._deliver()
+        if self.rng.random() < 0.3:
+            self.rng.choice(self.webs).refresh()
+            machine = self.rng.choice(self.machines)
+            machine.backup = machine.disk.copy()
+
+    def _tick_process(self, process: SimulatedIngester) -> None:
+        was_undisturbed = process in self._undisturbed
+        process.tick()
+        is_running = process.machine.process is process
+        self._check(is_running or not was_undisturbed, f"a clone has ended {process.name}")
+        if is_running and process.is_reachable:
+            self._undisturbed.add(process)
+            self.owners[process.name] = process.machine
+            self.unreported_losses.discard(process.name)
+        else:
+            self._undisturbed.discard(process)
+            if is_running and process.has_name and self.owners.get(process.name) is not process.machine:
+                self.owners.pop(process.name, None)
+
+    def _deliver(self) -> None:
+        """Let most ingesters consume their queues, and note the pushes that reach their quorum in time."""
+        self.in_flight = [push for push in self.in_flight if self.redis.seconds() <= push[2]]
+        for process in self._processes():
+            if process.is_reachable and self.rng.random() < 0.8:
+                for (reply_to, ack), web in itertools.product(process.consume(), self.webs):
+                    if web.name == reply_to:
+                        web.batcher.deliver(ack)
+        self.acknowledged.update(profile for profile, write, _ in self.in_flight if write.verdict is QuorumOutcome.OK)
+
+    def _read(self, source: str, request: ReadRequest) -> ReadReply | str:
+        """Deliver a read request. Sometimes the cluster changes first, in the middle of the query."""
+        if self.faults and self.rng.random() < 0.06:
+            self._log("during the query:")
+            self.rng.choice((self.fault, self.fault, self.push))()
+            self.wait()
+            self._expected &= self._surviving()
+        if source == BUCKET:
+            return execute(request, {block.part_id: self.bucket.parts[block.part_id] for block in request.blocks})
+        consumers = [process for process in self._processes() if process.name == source and process.is_reachable]
+        if not consumers:
+            return "no response"
+        process = self.rng.choice(consumers)
+        return process.replica.why_not_serving() or execute(request, process.machine.disk.parts)
+
+    def _replace_disk(self, machine: Machine, disk: Disk) -> None:
+        risk = stop_risks(self._new_web().health_facts()).get(machine.name)
+        is_safe, before = risk == "" and not self.unreported_losses, self._surviving()
+        machine.process, machine.disk = None, disk
+        self._check(not is_safe or self._surviving() >= before, f"only {machine.name} had a profile, but could stop")
+        self.unreported_losses.add(machine.name)
+        if self.rng.random() < 0.8:
+            self._start(machine)
+
+    def _witness(self) -> Machine | None:
+        """Let the roster spread, and return a machine that has a current copy of it."""
+        self._tick()
+        for web in self.webs:
+            web.refresh()
+        serving = [process.machine for process in self._processes() if process.is_reachable]
+        return next((machine for machine in serving if machine.disk.roster == self.redis.content.roster), None)
+
+    def _surviving(self) -> set[int]:
+        """Return the acknowledged profiles of which a copy exists."""
+        stores = [self.bucket, *(machine.disk for machine in self.owners.values())]
+        forks = self.bucket.forks
+        copies = (forks.get(part_id, part.profiles) for store in stores for part_id, part in store.parts.items())
+        return self.acknowledged & set().union(*copies)
+
+    def _processes(self) -> list[SimulatedIngester]:
+        return [machine.process for machine in self.machines if machine.process]
+
+    def _add_machine(self, zone: str) -> None:
+        number = next(self._hosts)
+        self.machines.append(Machine(f"host{number}", f"{zone}{number}", zone))
+        self._start(self.machines[-1])
+
+    def _start(self, machine: Machine) -> SimulatedIngester:
+        machine.process = machine.process or SimulatedIngester(machine, self.config, self.redis, self.bucket, self.rng)
+        return machine.process
+
+    def _new_web(self) -> SimulatedWeb:
+        name = f"web{next(self._web_ids)}"
+        return SimulatedWeb(name, self.config, self.redis, self.bucket, self.shard_sizes, self._read)
+
+    def _log(self, event: str) -> None:
+        self.history.append(event)
+
+    def _check(self, holds: bool, violation: str) -> None:
+        if not holds:
+            raise InvariantError("\n  ".join([f"seed {self.seed}: {violation}", *self.history]))
+
+
+FAULTS = (
+    RingSimulation.kill,
+    RingSimulation.restart,
+    RingSimulation.partition,
+    RingSimulation.upload,
+    RingSimulation.toggle_bucket,
+    RingSimulation.toggle_read_only,
+    RingSimulation.lose_disk,
+    RingSimulation.restore_disk,
+    RingSimulation.clone,
+    RingSimulation.scale_up,
+    RingSimulation.scale_down,
+    RingSimulation.forget,
+    RingSimulation.change_zone,
+    RingSimulation.change_tokens,
+    RingSimulation.change_replication,
+    RingSimulation.change_shard_size,
+    RingSimulation.empty_redis,
+    RingSimulation.power_cut,
+)

@@ -1,0 +1,98 @@
+"""Simulated disks and a bucket. A profile is a number, and a head or block is a set of them."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from ingest.query_executor.messages import PartDigestReply, PartIdentitiesReply, ReadOp, ReadReply, ReadRequest
+from ring.core.roster import NO_ROSTER, Roster
+
+SERIES = 4
+
+
+class Part(NamedTuple):
+    owner: str
+    profiles: frozenset[int]
+
+
+@dataclass
+class Disk:
+    """An ingester's directory."""
+
+    parts: dict[str, Part] = field(default_factory=dict)
+    head: str = ""  #: id of the open part
+    pending: frozenset[str] = frozenset()  #: ids of the parts that are not uploaded
+    roster: Roster = NO_ROSTER
+    commits: int = 0
+    is_blank: bool = True
+
+    def copy(self) -> Disk:
+        return replace(self, parts=dict(self.parts))
+
+    def load(self) -> tuple[Roster, int]:
+        return self.roster, self.commits
+
+    def save_roster(self, roster: Roster) -> None:
+        self.roster = roster
+
+    def save_commits(self, commits: int) -> None:
+        self.commits = commits
+
+
+@dataclass
+class Bucket:
+    """The bucket with its catalogue."""
+
+    parts: dict[str, Part] = field(default_factory=dict)
+    accepts_uploads: bool = True
+    #: The common profiles of heads that a clone has taken over. The rest of such a head counts as lost.
+    forks: dict[str, frozenset[int]] = field(default_factory=dict)
+
+
+def series_of(profile: int) -> int:
+    return profile % SERIES
+
+
+def execute(request: ReadRequest, parts: Mapping[str, Part]) -> ReadReply:
+    """Run a read request. The result lists the selected profiles in ``strings``, so that duplicates show."""
+    if request.op in (ReadOp.DIGESTS, ReadOp.SAMPLES):
+        has_result = request.ahead is not None or request.op is ReadOp.SAMPLES
+        result = [str(profile) for part in parts.values() for profile in part.profiles] if has_result else []
+        digests = [_digest(*item) for item in parts.items()] if request.op is ReadOp.DIGESTS else []
+        return ReadReply(rows=len(result), digests=digests, strings=result, whole=list(parts))
+    if gone := [selection.part_id for selection in request.parts if selection.part_id not in parts]:
+        return ReadReply(gone=gone)
+    identities, result = [], []
+    for selection in request.parts:
+        part = parts[selection.part_id]
+        series, rows = set(memoryview(selection.whole).cast("Q")), set(memoryview(selection.row_hi).cast("Q"))
+        selected = [profile for profile in sorted(part.profiles) if series_of(profile) in series or profile in rows]
+        fingerprints, ids = _column(map(series_of, selected)), _column(selected)
+        identities.append(PartIdentitiesReply(selection.part_id, part.owner, fingerprints, ids, ids))
+        result += map(str, selected)
+    if request.op is ReadOp.IDENTITIES:
+        return ReadReply(identities=identities)
+    return ReadReply(rows=len(result), strings=result)
+
+
+def _timestamp(profile: int) -> int:
+    """Every seventh profile is out of order."""
+    return profile if profile % 7 else profile // 7
+
+
+def _digest(part_id: str, part: Part) -> PartDigestReply:
+    rows = []
+    for series in range(SERIES):
+        if profiles := [profile for profile in part.profiles if series_of(profile) == series]:
+            checksum = sum(pow(3, 100 + profile, 2**55 - 55) for profile in profiles)
+            timestamps = list(map(_timestamp, profiles))
+            rows.append((series, len(profiles), checksum, checksum, min(timestamps), max(timestamps)))
+    return PartDigestReply(part_id, part.owner, *map(_column, zip(*rows, strict=True)))
+
+
+def _column(values: Iterable[int]) -> bytes:
+    numbers = list(values)
+    return struct.pack(f"<{len(numbers)}Q", *numbers)

@@ -1,0 +1,65 @@
+"""Fixed histories of the cluster simulation, and planted bugs that it must find. ``make simulate`` plays more."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import numpy as np
+import pytest
+
+from ring.core.quorum import KeyTracker
+from tests.support.ring.simulation.history import InvariantError, RingSimulation
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+
+HISTORIES, HISTORIES_PER_TEST = 1000, 100
+
+#: The function that each bug replaces, and its replacement.
+BUGS = {
+    "an empty disk counts for the quorum": ("ring.core.roster.Roster.after_loss", lambda roster, *_: roster),
+    "earlier replication is ignored": ("ring.core.replication.Replication.is_weaker_than", lambda *_: False),
+    "two processes share a name": ("ring.lease.NameLease._swap", lambda *_: None),
+    "a restored disk is taken for intact": ("ring.replica.Replica.committed", lambda _: None),
+    "a query trusts its cached ring": ("ring.client.RingClient.catch_up", lambda _: None),
+    "the roster is lost with Redis": ("ring.core.roster.Roster.merged", lambda roster, _: roster),
+    "forgetting starts no repair": (
+        "ring.core.roster.Roster.after_forgetting",
+        lambda roster, name: roster.without(name),
+    ),
+    "a changed zone is ignored": ("ring.core.roster.Roster.with_position", lambda roster, *_: roster),
+    "one ack is a quorum": ("ingest.distributor.batcher.KeyTracker", lambda size, _: KeyTracker(size, size - 1)),
+    "divergent replicas are all counted": (
+        "ingest.querier.plan._first_claims",
+        lambda parts: [np.ones(len(part.fingerprint), np.bool_) for part in parts],
+    ),
+}
+
+
+def play(seeds: range) -> Counter[str]:
+    counts = Counter[str]()
+    for seed in seeds:
+        simulation = RingSimulation(seed)
+        simulation.run()
+        counts += simulation.counts
+    return counts
+
+
+@pytest.mark.parametrize("first_seed", range(0, HISTORIES, HISTORIES_PER_TEST))
+def test_the_invariants_hold_and_most_queries_succeed(first_seed: int) -> None:
+    counts = play(range(first_seed, first_seed + HISTORIES_PER_TEST))
+    assert counts["complete queries"] > counts["failed queries"] > 0
+
+
+def test_a_seed_determines_its_history() -> None:
+    first, second = RingSimulation(7), RingSimulation(7)
+    first.run()
+    second.run()
+    assert (first.history, first.bucket) == (second.history, second.bucket)
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(*BUGS[bug])
+    with pytest.raises(InvariantError, match=r"^seed \d+: ") as violation:
+        play(range(HISTORIES))
+    print(f"{bug}: {str(violation.value).splitlines()[0]}")
