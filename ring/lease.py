@@ -72,6 +72,7 @@ class NameLease:
         self.holder = holder
         self._clock_seconds = clock_seconds
         self._written = b""
+        self._ignored = {holder.incarnation}  # and a dead predecessor, whose lease an outdated Redis may have again
         self._valid_until_seconds = -math.inf
         self._watched: tuple[bytes, float] | None = None  # another process's lease, and when it was first read
 
@@ -90,7 +91,9 @@ class NameLease:
         first, since_seconds = watched or (stored, self._clock_seconds())
         if stored != first:
             raise self._in_use(other)
-        if self.holder.has_outlived(other) or self._clock_seconds() - since_seconds >= TAKEOVER_SECONDS:
+        if self.holder.has_outlived(other):
+            self._ignored.add(other.incarnation)
+        if other.incarnation in self._ignored or self._clock_seconds() - since_seconds >= TAKEOVER_SECONDS:
             return self._swap(stored) is None
         self._watched = first, since_seconds
         return False
@@ -102,7 +105,7 @@ class NameLease:
         while (stored := self._swap(expected)) is not None:
             other = msgspec.json.decode(stored, type=LeaseHolder)
             # After a restart of Redis, a clone may be the first to find the name free. It yields while it is starting.
-            if other.incarnation != self.holder.incarnation and (other.is_serving or not is_serving):
+            if other.incarnation not in self._ignored and (other.is_serving or not is_serving):
                 self.invalidate()
                 raise self._in_use(other)
             expected = stored

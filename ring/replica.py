@@ -268,7 +268,8 @@ class Replica:
         member = roster.members.get(self._name)
         if member is None or not self._is_open:
             return set()
-        due: list[Repair | Replication] = list(filter(self._try_retire, member.replications - {self._configured}))
+        outdated = member.replications - {self._configured}
+        due: list[Repair | Replication] = [replication for replication in outdated if self._try_retire(replication)]
         if member.repair is not None:
             if self._repair is None or self._repair[0] != member.repair:
                 self._repair = member.repair, self._clock_seconds()

@@ -23,7 +23,7 @@ from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queu
 from ingest.jit import compilation
 from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
 from ingest.operations.health import ComponentCheck, Health, HealthChecks
-from ingest.operations.health_status import HealthState, HealthStatus, judge_without
+from ingest.operations.health_status import HealthState, HealthStatus, judge, judge_without
 from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.operations.outages import Outages
 from ingest.operations.storage_monitor import StorageMonitor
@@ -141,7 +141,12 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 # ----------------------------------------------------------------------------------------------------------- command
 
 
-def check_once() -> HealthFacts:
+def check_once() -> HealthStatus:
+    """Run every check once and return the health status."""
+    return judge(collect_once())
+
+
+def collect_once() -> HealthFacts:
     """Run every check once and return the facts.
 
     This function is meant for commands, so it starts no long-lived threads.

@@ -204,7 +204,12 @@ class Command(BaseCommand):
         verdict, risks = judge(facts), stop_risks(facts)
         if as_json:
             health = {"problems": verdict.problems, "verdict": verdict.as_json()}
-            document = {**status.as_json(), **health, "damaged": loaded.damaged, "why_not_ready": not_ready}
+            document: dict[str, Any] = {
+                **status.as_json(),
+                **health,
+                "damaged": loaded.damaged,
+                "why_not_ready": not_ready,
+            }
             for member in document["instances"]:
                 member["stop_risk"] = risks.get(member["id"])
             self.stdout.write(json.dumps(document, indent=2))
@@ -236,9 +241,9 @@ class Command(BaseCommand):
 
 def _facts() -> HealthFacts:
     """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
-    from ingest.wiring.health_status import check_once
+    from ingest.wiring.health_status import collect_once
 
-    return check_once()
+    return collect_once()
 
 
 def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:

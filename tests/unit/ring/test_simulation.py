@@ -35,6 +35,12 @@ BUGS = {
 }
 
 
+@pytest.fixture(autouse=True)
+def without_ring_log(caplog: pytest.LogCaptureFixture) -> None:
+    """Keep the report of a failure short."""
+    caplog.set_level("WARNING", logger="ring")
+
+
 def play(seeds: range) -> Counter[str]:
     counts = Counter[str]()
     for seed in seeds:
