@@ -6,7 +6,8 @@ import json
 import re
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Any
 
@@ -16,8 +17,9 @@ from ingest.cli.comparison_formats import FORMATS, Limit
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
 from ingest.cli.selection import CPU_TYPE, TYPE_HELP, QueryOptions, range_options, with_service
-from ingest.cli.server import Server
+from ingest.cli.server import RejectedError, Server
 from ingest.text.units import no_time, parse_percentage, parse_time_ns
+from ingest.time_units import MS_PER_DAY, NS_PER_MS
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
 #: The smallest threshold that the server accepts, in percentage points.
@@ -25,6 +27,8 @@ _MIN_POINTS = 0.1
 #: September 2001. An earlier Unix time, such as 42 or 1.5, is the name of a release.
 _MIN_TIME_NS = 10**18
 _MAX_LISTED_RELEASES = 20
+#: A release that is named after a time is also searched for between these days, counted from that time.
+_DATED_RELEASE_DAYS = (-1, 6)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +105,7 @@ def compare(
     phlare compare --base 1.4.0 --head 1.5.0 --service checkout
 
     Instead of a release you can give a time. That side then starts at this time and has the same length as the range
-    between --from and --until.
+    between --from and --until. If a release has that name, the release is meant.
 
     Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, 2 usage error or failed
     request.
@@ -142,26 +146,42 @@ def _side(server: Server, text: str, service: str, start: str, until: str) -> Co
     """Parse ``--base`` or ``--head``, which may be labels, a selector, a time or the name of a release."""
     if "=" in text or "{" in text:
         return ComparedRelease(with_service(text if "{" in text else f"{{{text}}}", service), start, until)
-    now_ns, selector = time.time_ns(), with_service("{}", service)
+    now_ns, whole = time.time_ns(), ComparedRelease(with_service("{}", service), start, until)
     begins_ns = parse_time_ns(text, now_ns)
-    if begins_ns is None or begins_ns < _MIN_TIME_NS:
-        release = _release_selector(server, text, ComparedRelease(selector, start, until))
-        return ComparedRelease(with_service(release, service), start, until)
+    if begins_ns is None or begins_ns < _MIN_TIME_NS or _is_dated_release(server, text, begins_ns, whole):
+        return replace(whole, selector=with_service(_release_selector(server, text, whole), service))
     ends_ns = begins_ns + max(_parse_time(until, now_ns) - _parse_time(start, now_ns), 0)
-    return ComparedRelease(selector, str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
+    return ComparedRelease(whole.selector, str(begins_ns // NS_PER_MS), str(ends_ns // NS_PER_MS))
+
+
+def _is_dated_release(server: Server, text: str, time_ns: int, within: ComparedRelease) -> bool:
+    """Return whether a time is also the name of a release, in the compared range or around that time."""
+    if text.startswith("now"):
+        return False
+    start_ms, end_ms = (str(time_ns // NS_PER_MS + days * MS_PER_DAY) for days in _DATED_RELEASE_DAYS)
+    if text in _releases(server, within)[1]:
+        return True
+    with suppress(RejectedError):  # the tenant's limits may not allow this range
+        return text in _releases(server, replace(within, start=start_ms, until=end_ms))[1]
+    return False
+
+
+def _releases(server: Server, within: ComparedRelease) -> tuple[str, list[str]]:
+    """Return the label that names releases, and its values."""
+    any_query = [("query", within.selector), ("profile_type", CPU_TYPE), ("from", "now-1m")]
+    label = server.get("/api/v1/releases", any_query)["label"] or "version"
+    selection = [("query", within.selector), ("from", within.start), ("until", within.until)]
+    return label, server.get(f"/api/v1/labels/{label}/values", selection)["names"]
 
 
 def _release_selector(server: Server, name: str, within: ComparedRelease) -> str:
     """Return the selector of a release. An unknown name is a usage error, so that a typo cannot pass a CI gate."""
-    any_query = [("query", within.selector), ("profile_type", CPU_TYPE), ("from", "now-1m")]
-    label = server.get("/api/v1/releases", any_query)["label"] or "version"
-    selection = [("query", within.selector), ("from", within.start), ("until", within.until)]
-    names = server.get(f"/api/v1/labels/{label}/values", selection)["names"]
+    label, names = _releases(server, within)
     if name not in names:
         known = printable(", ".join(names[-_MAX_LISTED_RELEASES:])) or "none"
         raise click.UsageError(
-            f"{name!r} is neither a time nor a value of the label {printable(label)} from {within.start} until "
-            f"{within.until}. Releases in that range: {known}."
+            f"No profile has {printable(label)}={name!r} from {within.start} until {within.until}. Correct the name or "
+            f"time, or extend the range with --from. Releases in that range: {known}."
         )
     return f"{{{label}={json.dumps(name, ensure_ascii=False)}}}"
 

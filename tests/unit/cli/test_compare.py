@@ -38,7 +38,8 @@ def sent_parameters(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         if path == "/api/v1/series":
             return {"series": [{"__profile_type__": "process_cpu:cpu:nanoseconds:cpu:nanoseconds"}]}
         if path in ("/api/v1/releases", "/api/v1/labels/build/values"):
-            return {"label": "build", "names": ["1.4.0", "42"]}
+            earlier = [] if dict(parameters)["from"].startswith("now") else ["2026-03-01"]
+            return {"label": "build", "names": ["1.4.0", "42", "2026-03-02", *earlier]}
         seen.update(parameters)
         return comparison(
             finding("render", 3.0), finding("parse", -4.0, is_cause=False), finding("luck", 9, is_certain=False)
@@ -92,6 +93,18 @@ def test_base_and_head_accept_the_names_of_existing_releases(sent_parameters: di
     assert (sent_parameters["left_query"], sent_parameters["right_query"]) == ('{build="1.4.0"}', '{build="42"}')
     wrong = CliRunner().invoke(cli, ["compare", "--base", "1.4.0", "--head", "1.5.0"])
     assert (wrong.exit_code, "1.4.0, 42" in wrong.output) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("base", "code", "query"),
+    [("2026-03-02", 1, '{build="2026-03-02"}'), ("2026-03-01", 2, None), ("2026-02-28", 1, "{}")],
+    ids=["a release", "a release outside the range", "a time"],
+)
+def test_a_date_is_a_time_only_if_no_release_has_that_name(
+    sent_parameters: dict[str, str], base: str, code: int, query: str | None
+) -> None:
+    assert CliRunner().invoke(cli, ["compare", "--base", base, "--head", "42"]).exit_code == code
+    assert sent_parameters.get("left_query") == query
 
 
 @pytest.mark.parametrize("error", [RejectedError(503, "unavailable", "later"), ServerUnreachableError("nobody")])
