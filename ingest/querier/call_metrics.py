@@ -12,11 +12,11 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, CALLS, FAILURES, QUEUE_TIME, QUEUED_CALLS
-from ingest.profiles.calls import LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
+from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.service import Querier
@@ -46,6 +46,8 @@ SERIES_LABELS: Final = (LABEL_SERVICE_NAME, LABEL_ROUTE, LABEL_TASK, LABEL_METHO
 WINDOW_MS: Final = 5 * MS_PER_MINUTE
 #: (maximum range, step) pairs. Longer ranges have steps and windows of an hour.
 _STEPS_MS: Final = ((3 * MS_PER_HOUR, MS_PER_MINUTE), (25 * MS_PER_HOUR, WINDOW_MS))
+#: The length of a script's run is not a latency, and would fire the duration alerts that cover whole services.
+_NO_SCRIPTS: Final = Matcher(LABEL_CALL_KIND, "!=", "run")
 
 #: A series' labels, a step, and the value at the end of that step.
 _Point = tuple[Labels, int, float]
@@ -92,7 +94,8 @@ class CallMetrics:
 
     def _durations(self) -> Iterator[_Point]:
         quantiles = list(filter(self._is_selected, _QUANTILES))
-        calls, sums = self._totals(BUCKET_CALLS, by_leaf=True), self._totals(BUCKET_DURATION, by_leaf=True)
+        scope = () if any(map(_names_scripts, self._selection.matchers)) else (_NO_SCRIPTS,)
+        calls, sums = (self._totals(kind, scope, by_leaf=True) for kind in (BUCKET_CALLS, BUCKET_DURATION))
         windows: dict[tuple[Labels, int], DurationHistogram] = defaultdict(DurationHistogram)
         for (labels, step), histogram in histograms_of(calls, sums, lambda labels: labels).items():
             for last in self._windows_of(step):
@@ -137,6 +140,14 @@ class CallMetrics:
     def _is_selected(self, quantile: str) -> bool:
         return all(one.matches(quantile) for one in self._quantile_matchers)
 
-    def _totals(self, kind: ProfileType, by_leaf: bool = False) -> Totals:
-        selection = replace(self._selection, profile_type=kind)
+    def _totals(self, kind: ProfileType, scope: tuple[Matcher, ...] = (), by_leaf: bool = False) -> Totals:
+        selection = replace(self._selection, matchers=(*self._selection.matchers, *scope), profile_type=kind)
         return whole(self._querier.totals(selection, self.step_ms, self._group_by, by_leaf))
+
+
+def _names_scripts(matcher: Matcher) -> bool:
+    """Return whether a matcher chooses tasks by name or calls by kind, unlike an exclusion or a wildcard."""
+    is_choice = matcher.op in ("=", "=~")
+    if matcher.name == LABEL_CALL_KIND:
+        return is_choice or not matcher.matches("")
+    return matcher.name == LABEL_TASK and is_choice and matcher.value not in (".*", ".+")

@@ -19,16 +19,18 @@ FROM ({rows}) p JOIN senders s USING (block, series_index)
 
 PROFILES: Final = "CREATE VIEW profiles AS FROM whole_profiles"
 
-#: The rows of the files if blocks have label sets, with the span and trace id of each sample.
+#: The rows of the files if blocks have label sets, with the span and trace id of each sample. In a block with spans,
+#: a sample without one has zeros, also if its row has no span list.
 #:
 #: The views use ``list_select``, because each slice of a list costs DuckDB time in proportion to the whole list.
 LABELLED_ROWS: Final = """
 CREATE VIEW labelled_rows AS
 SELECT r.* EXCLUDE (span_ids, trace_ids),
-       coalesce(r.span_ids, list_transform(list_select(l.span_ids, span_indexes), lambda id: coalesce(id, 0)))
-           AS span_ids,
+       coalesce(r.span_ids, list_transform(
+           list_select(coalesce(l.span_ids, []), span_indexes), lambda id: coalesce(id, 0))) AS span_ids,
        coalesce(r.trace_ids, list_transform(
-           list_select(l.trace_ids, span_indexes), lambda id: coalesce(id, unhex(repeat('0', 32))))) AS trace_ids
+           list_select(coalesce(l.trace_ids, []), span_indexes), lambda id: coalesce(id, unhex(repeat('0', 32)))
+       )) AS trace_ids
 FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
 """
 

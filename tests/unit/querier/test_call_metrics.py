@@ -11,7 +11,8 @@ import pytest
 from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Range
 from ingest.storage.head.head import Head
-from tests.support.querying.memory_sources import TENANT, MemorySources
+from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, push, samples
 from tests.unit.querier.test_profile_metrics import END_MS, MINUTE_MS, evaluate_query
 
@@ -68,3 +69,16 @@ def test_the_failure_ratio_is_exact_and_ends_with_the_calls(sources: MemorySourc
     }
     idle_ms = END_MS + 5 * MINUTE_MS
     assert evaluate_query(sources, "absent(profile_call_failure_ratio)", Range(idle_ms, idle_ms)) == {(): [1.0]}
+
+
+@pytest.mark.parametrize(
+    ("matcher", "has_script"),
+    [
+        *((text, False) for text in ('service_name="shop"', 'call_kind!="stream"', 'task!=""', 'task=~".+"')),
+        *((text, True) for text in ('task="job.py"', 'task=~"job.*"', 'call_kind="run"', 'call_kind!=""')),
+    ],
+)
+def test_a_script_has_a_duration_only_if_the_selector_names_it(matcher: str, has_script: bool) -> None:
+    script = SimulatedProcess((("service_name", "shop"),)).run((END_MS - NOW_MS) / 1000 - 100, 2, 1)
+    (tenant := tenant_of(script)).querier()
+    assert bool(evaluate_query(tenant.sources, f"profile_call_duration_seconds{{{matcher}}}")) is has_script
