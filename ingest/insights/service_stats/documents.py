@@ -70,7 +70,13 @@ def endpoints_document(compared: ComparedService) -> Document:
         }
         for handler in total_durations(service, compared.release)
     ]
-    return {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
+    document = {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
+    if before and not now:
+        document["baseline_warning"] = (
+            f"Nothing is compared: {compared.release or 'this time range'} has no calls, but {compared.baseline} has. "
+            "Check whether the service is down: `phlare deaths` lists crashes."
+        )
+    return document
 
 
 def lines_document(compared: ComparedService, title: str) -> Document:
