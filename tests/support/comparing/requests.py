@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from random import Random
 
 from phlareweb.agent.schemas import GARBAGE_COLLECTION
 from tests.support.comparing.traffic import Traffic
@@ -18,6 +19,7 @@ _DISPATCH = ("_get_response", f"{_PACKAGES}/django/core/handlers/base.py", 197)
 _SERVER = (("<module>", "/venv/bin/gunicorn", 8), ("Timing.__call__", "/srv/middleware.py", 12), _DISPATCH)
 _UPLOAD_S, _PERIOD_NS = 10, 10**7
 _DURATION = ("duration", "nanoseconds")
+_STACK_WEIGHTS = {"process_cpu": 1, "wall": 5}
 _TYPES = {
     "process_cpu": (("cpu", "nanoseconds"),),
     "wall": (("wall", "nanoseconds"),),
@@ -25,6 +27,7 @@ _TYPES = {
     "calls": (("calls", "count"), _DURATION),
     "call_durations": (("calls", "count"), _DURATION),
     "call_failures": (("failures", "count"), _DURATION),
+    "call_queue": (("queued", "count"), ("wait", "nanoseconds")),
     "outgoing": (("requests", "count"), _DURATION),
     "sql": (("queries", "count"), _DURATION),
 }
@@ -65,6 +68,7 @@ class View:
     per_second: float
     work: tuple[Work, ...]
     kind: str = ""  #: the label ``call_kind``
+    queue_ms: float = 0  #: the mean of an exponential distribution
 
 
 def serve(
@@ -74,12 +78,14 @@ def serve(
     busy: float = 1,
     replay: bool = False,
     runnable: str = "",
+    stack_ms: float = 0,
     **labels: str,
 ) -> dict[str, list[float]]:
     """Add a process to ``traffic``, and return the true durations of each view in nanoseconds.
 
     On a ``busy`` host, computing takes that many times as long. With ``replay``, the number of calls is fixed. Thread
-    states are sent if ``runnable`` is set, which names the state of a thread that needs a core.
+    states are sent if ``runnable`` is set, which names the state of a thread that needs a core. With ``stack_ms``,
+    each view's CPU and wall time are exact, and are divided among stacks that each stand for about that CPU time.
     """
     rng, durations = traffic.rng, defaultdict(list)
     process = tuple(sorted({"service_name": "shop", **labels}.items()))
@@ -99,8 +105,9 @@ def serve(
                     took_ns += wall_ns
                     cpu_stack = (*work.stack, GARBAGE_COLLECTION) if work.is_collection else work.stack
                     for name, stack, time_ns in (("process_cpu", cpu_stack, cpu_ns), ("wall", work.stack, wall_ns)):
-                        records.append((name, stack, int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS, 0))
-                    if runnable:
+                        sampled_ns = int(time_ns / _PERIOD_NS + rng.random()) * _PERIOD_NS
+                        records.append((name, stack, round(time_ns) if stack_ms else sampled_ns, 0))
+                    if runnable and wall_ns:
                         blocked = round(records[-1][2] * wait_ns / wall_ns)
                         for state, time_ns in ((runnable, records[-1][2] - blocked), ("[other]", blocked)):
                             records.append(("thread_states", (work.stack[-1], (state, "", 0)), time_ns, 0))
@@ -111,19 +118,34 @@ def serve(
                 bound = math.ceil(2 ** (math.ceil(8 * math.log2(took_ns)) / 8))
                 records.append(("calls", ((route, "", 0),), 1, took_ns))
                 records.append(("call_durations", ((f"<= {bound} ns", "", 0),), bool(method), took_ns))
+                if view.queue_ms:
+                    records.append(("call_queue", ((route, "", 0),), 1, 1e6 * view.queue_ms * rng.expovariate(1)))
                 durations[view.name].append(took_ns)
                 for name, stack, first, second in records:
                     if first:
                         sums[name][stack, own][0] += first
                         sums[name][stack, own][1] += round(second)
-        for name, values in sums.items():
-            types = _TYPES[name]
+        for name in sums:
+            types, values = _TYPES[name], sums[name]
+            if stack_ms and name in _STACK_WEIGHTS:
+                types, values = (*types, ("samples", "count")), _drawn(values, _STACK_WEIGHTS[name] * stack_ms, rng)
             samples = [Sample(stack, tuple(both[: len(types)]), own) for (stack, own), both in values.items()]
             period_type = types[0] if name in ("process_cpu", "wall") else ("", "")
             time_ns = (traffic.start_ms + 1000 * start_s) * 10**6
             profile = Profile(samples, types, period_type, 0, time_ns, _UPLOAD_S * 10**9)
             traffic.profiles.append(((("__name__", name), *process), profile.encode()))
     return durations
+
+
+def _drawn(exact: Mapping[tuple, list[float]], stack_ms: float, rng: Random) -> dict[tuple, list[float]]:
+    """Divide each view's time among at least four random stacks. Return the time and the count of each."""
+    drawn = {}
+    for labels in dict.fromkeys(labels for _, labels in exact):
+        times = {key: time_ns for key, (time_ns, _) in exact.items() if key[1] == labels}
+        total_ns = sum(times.values())
+        counts = Counter(rng.choices(list(times), list(times.values()), k=max(4, round(total_ns / 1e6 / stack_ms))))
+        drawn |= {key: [round(total_ns * count / counts.total()), count] for key, count in counts.items()}
+    return drawn
 
 
 def report_packages(traffic: Traffic, at_s: int, versions: Mapping[str, str], **labels: str) -> None:

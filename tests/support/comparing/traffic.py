@@ -129,14 +129,18 @@ class Traffic:
         start_ms, end_ms = (self.start_ms + round(1000 * one) for one in during)
         return Selection((TENANT,), _matchers(selector), CPU, start_ms, end_ms - 1)
 
-    def stored(self, call_metrics: str = "") -> tuple[Querier, CallReader]:
-        """Store the profiles in a real head, and return its readers."""
+    def head(self) -> Head:
+        """Store the profiles in a real head."""
         head = Head("head", TENANT, "ingester", 0)
         for labels, data in self.profiles:
             prepared = prepare_profile(data, TENANT, labels, ANY_TIME, NOW_MS * 10**6)
             assert isinstance(prepared, PreparedProfile), prepared
             head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
-        querier = MemorySources({"ingester": head}).querier()
+        return head
+
+    def stored(self, call_metrics: str = "") -> tuple[Querier, CallReader]:
+        """Return the readers of :meth:`head`."""
+        querier = MemorySources({"ingester": self.head()}).querier()
         return querier, CallReader(querier, lambda _: self.counters, lambda _: Limits(call_metrics=call_metrics))
 
     def _calls(self, process: Labels, route: Route, start_s: float, until_s: float) -> Iterator[Call]:
