@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from functools import cache, partial
+from functools import cache, cached_property, partial
+from typing import Final
 
 import numpy as np
 
@@ -59,6 +60,9 @@ from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 
+#: The least CPU time that counts as an independent observation: a sample at the default rate.
+_MIN_STACK_NS: Final = 10e6
+
 
 class CallComparer:
     """One comparison of the calls of two selections. Methods raise QueryRejectedError and UnavailableError."""
@@ -106,7 +110,9 @@ class CallComparer:
         proposal = self._with_killed_calls(self._with_runs(proposal))
         stacks = cache(self._stacks)
         read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
-        comparison = confirmed(with_new_work(proposal, read, self._spread), read, self._states)
+        comparison = confirmed(
+            with_new_work(proposal, read, self.stack_ns, self._spread), read, self._states, self.stack_ns
+        )
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
         follow = partial(with_growth, read=stacks, upgrades=upgrades)
         return with_causes(comparison, read, follow) if finds_causes else comparison
@@ -124,19 +130,39 @@ class CallComparer:
 
     def function_cpu(self, function: str) -> F64:
         """Return a function's CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
-        cpu_ns = np.zeros((2, len(self._handlers) + 1))
-        for at, sel in enumerate(self._selections):
-            # A point covers the step that ends at it.
-            point = replace(_with_function(sel, function), start_ms=sel.end_ms)
-            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
-                cpu_ns[at, self._column_of(line.labels)] += sum(line.values)
-        return cpu_ns
+        return self._by_handler(_with_function(sel, function) for sel in self._selections)
+
+    def stack_ns(self, *handlers: Handler) -> Sequence[float]:
+        """Return the CPU time that one stack of some handlers stands for, on both sides.
+
+        The profiler takes fewer stacks in a steady service, so a baseline is often coarser than a young release.
+        """
+        is_chosen = np.any([self._selecting(handler)[1] for handler in handlers], axis=0)
+        stacks = self._stack_counts[:, :-1] @ is_chosen
+        cpu_ns = (side.steps[Measure.CPU][:, is_chosen].sum() for side in self._sides)
+        return [
+            max(_MIN_STACK_NS, total_ns / count if count else 0.0)
+            for total_ns, count in zip(cpu_ns, stacks, strict=True)
+        ]
 
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the CPU stacks that contain a function, on both sides, per call of the service."""
         selections = (_with_function(sel, function) for sel in self._selections)
         stacks = compared_stacks(self._merged(selections), (side.calls.sum() for side in self._sides))
         return list(map(path_values, stacks))
+
+    @cached_property
+    def _stack_counts(self) -> F64:
+        samples = replace(self._cpu, sample_type="samples", sample_unit="count")
+        return self._by_handler(replace(sel, profile_type=samples) for sel in self._selections)
+
+    def _by_handler(self, selections: Iterable[Selection]) -> F64:
+        totals = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(selections):
+            point = replace(sel, start_ms=sel.end_ms)  # a point covers the step that ends at it
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                totals[at, self._column_of(line.labels)] += sum(line.values)
+        return totals
 
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():

@@ -9,12 +9,14 @@ import numpy as np
 
 from ingest.insights.calls.steps import LONG_RANGE_MS, PROFILE_MS, step_length_ms, totals_by_type
 from ingest.insights.calls.totals import F64
+from ingest.insights.releases.analysis.permutation_test import Ratios
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
+    COUNT_LEVEL,
+    INTERVALS,
+    MAX_MACHINE_FACTOR,
     MIN_DURATION_NS,
-    MIN_OUTLIER_CALLS,
     MIN_OUTLIER_EFFECT,
-    MIN_OUTLIER_FACTOR,
-    MIN_OUTLIER_STEP_FRACTION,
     MIN_STEPS,
 )
 from ingest.profiles.call_types import CALL_DURATION, CALLS
@@ -27,7 +29,6 @@ from ingest.querier.types import QueryResult, Selection
 
 #: Of labels that divide the calls in the same way, the first is named.
 _LABELS: Final = tuple(dict.fromkeys(("host", "pod", *INSTANCE_LABELS, "node", "zone", "region", "cluster")))
-_STEPS: Final = 12
 
 
 class Outlier(NamedTuple):
@@ -48,7 +49,7 @@ def read_outlier(querier: Querier, sel: Selection) -> QueryResult[Outlier | None
     log = QueryLog()
     if sel.end_ms - sel.start_ms > LONG_RANGE_MS:
         return log.result(None)
-    step_ms = step_length_ms(sel, _STEPS, PROFILE_MS)
+    step_ms = step_length_ms(sel, INTERVALS, PROFILE_MS)
     calls, durations = log.value(totals_by_type(querier, sel, (CALLS, CALL_DURATION), step_ms, _LABELS))
     steps = (sel.end_ms - sel.start_ms) // step_ms + 1
     candidates = (outlier for label in _LABELS for outlier in _outliers(label, calls, durations, steps))
@@ -66,13 +67,15 @@ def _outliers(label: str, calls: Totals, durations: Totals, steps: int) -> Itera
     expected_ns = np.divide(other_ns, other_calls, out=np.zeros_like(other_ns), where=is_shared) * own_calls
     shared_calls, actual_ns = (own_calls * is_shared).sum(axis=1), (own_ns * is_shared).sum(axis=1)
     excess_ns = actual_ns - expected_ns.sum(axis=1)
-    slower_steps = (is_shared & (own_ns > expected_ns)).sum(axis=1)
-    is_outlier = (
-        (np.minimum(shared_calls, (other_calls * is_shared).sum(axis=1)) >= MIN_OUTLIER_CALLS)
-        & (slower_steps >= np.maximum(MIN_STEPS, MIN_OUTLIER_STEP_FRACTION * is_shared.sum(axis=1)))
-        & (actual_ns >= MIN_OUTLIER_FACTOR * expected_ns.sum(axis=1))
-        & (excess_ns >= np.maximum(MIN_DURATION_NS * shared_calls, MIN_OUTLIER_EFFECT * own_ns.sum()))
+    is_outlier = (actual_ns >= MAX_MACHINE_FACTOR * expected_ns.sum(axis=1)) & (is_shared.sum(axis=1) >= MIN_STEPS)
+    is_outlier &= excess_ns >= np.maximum(MIN_DURATION_NS * shared_calls, MIN_OUTLIER_EFFECT * own_ns.sum())
+    # As shares of each step, so that a slowdown of all hosts or a very long call adds no noise.
+    own_share = np.divide(own_ns, own_ns + expected_ns, out=np.zeros_like(own_ns), where=expected_ns > 0)
+    others, own = (
+        Observed.of_steps(Ratios((share * is_shared).T, is_shared.T.astype(np.float64)))
+        for share in (1 - own_share, own_share)
     )
+    is_outlier &= significant_signs(others, own, np.where(is_outlier, 0.0, np.inf), level=COUNT_LEVEL) > 0
     for at in np.flatnonzero(is_outlier).tolist():
         if values[at]:
             others_ns = (other_ns[at] @ is_shared[at]) / (other_calls[at] @ is_shared[at])

@@ -8,17 +8,14 @@ from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.permutation_test import F64, Ratios, merged_rows
-from ingest.insights.releases.analysis.significance import Observed
-from ingest.insights.releases.analysis.thresholds import MIN_STEPS, WARM_UP_FACTOR, WARM_UP_NS
+from ingest.insights.releases.analysis.significance import Mask, Observed
+from ingest.insights.releases.analysis.thresholds import CLEAR_FACTOR, MIN_STEPS, WARM_UP_NS
 from ingest.profiles.durations import DurationHistogram
-
-Mask = NDArray[np.bool_]
 
 
 def merged(totals: CallTotals, max_groups: int) -> CallTotals:
@@ -76,7 +73,10 @@ class CallSide(NamedTuple):
 
     def observed(self, measure: Measure) -> Observed:
         """Return a measure per call as the input of a significance test."""
-        return Observed(per_call(self.steps, measure), per_call(self.instances, measure))
+        steps = per_call(self.steps, measure)
+        has_steps = (steps.denominators > 0).sum(axis=0) >= MIN_STEPS
+        hits = steps if MEASURE_TABLE[measure].kind is MeasureKind.OUTCOME else None
+        return Observed(steps, per_call(self.instances, measure), has_steps, hits)
 
     def of(self, handlers: Mask) -> CallSide:
         """Return the side with only some of its handlers."""
@@ -92,7 +92,7 @@ class CallSide(NamedTuple):
         calls, cpu_ns = self.steps.calls, self.steps[Measure.CPU]
         is_first = np.cumsum(calls, axis=0) == calls
         usual_ns = Ratios(cpu_ns * ~is_first, calls * ~is_first).overall * (calls * is_first).sum(axis=0)
-        is_costlier = (cpu_ns * is_first).sum(axis=0) > np.maximum(WARM_UP_FACTOR * usual_ns, usual_ns + WARM_UP_NS)
+        is_costlier = (cpu_ns * is_first).sum(axis=0) > np.maximum(CLEAR_FACTOR * usual_ns, usual_ns + WARM_UP_NS)
         is_dropped = is_first & is_costlier & ((calls > 0).sum(axis=0) > MIN_STEPS)
         return self._replace(steps=self.steps.map(lambda rows: rows * ~is_dropped), whole=merged(self.steps, 1))
 

@@ -16,28 +16,26 @@ import numpy as np
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.rows import ROUGH_NS
 from ingest.insights.calls.totals import CallTotals
-from ingest.insights.releases.analysis.call_side import CallSide, Mask, merged
-from ingest.insights.releases.analysis.durations import quantile_signs
+from ingest.insights.releases.analysis.call_side import CallSide, merged
+from ingest.insights.releases.analysis.measure_signs import quantile_signs
 from ingest.insights.releases.analysis.permutation_test import F64, Ratios
-from ingest.insights.releases.analysis.significance import Observed, lasts, significant_signs
+from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
-    CALL_INTERVALS,
-    CLEAR_CPU_FACTOR,
     CLEAR_CPU_NS,
-    COMMON_DEVIATIONS,
-    COMMON_INTERVALS,
+    CLEAR_FACTOR,
     COMMON_QUANTILES,
     EVEN_SPREAD,
     FULL_VOTE_SHARE,
+    INTERVALS,
     LOW_CHANGE_QUANTILE,
-    MAX_IDLE_FACTOR,
+    MAX_MACHINE_FACTOR,
     MAX_UNEVEN_FACTOR,
+    MIN_CALLS,
+    MIN_CHANGE,
     MIN_COMMON_CHANGE,
     MIN_CPU_CHANGE,
-    MIN_DURATION_CHANGE,
-    MIN_PRECISE_CALLS,
+    MIN_HANDLERS,
     MIN_SINGLE_DECREASE,
-    MIN_STEADY_HANDLERS,
 )
 from ingest.profiles.stacks.columns import I64
 
@@ -67,8 +65,8 @@ def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, 
 def _clear_signs(left: CallSide, right: CallSide) -> I64:
     """Find changes that are too large for a machine to cause. The median duration must confirm them."""
     before, after = (np.maximum(one.mean(Measure.CPU), 1.0) for one in (left, right))
-    signs = quantile_signs(left, right, 0.5, CLEAR_CPU_FACTOR - 1)
-    is_clear = signs * np.log(after / before) >= math.log(CLEAR_CPU_FACTOR)
+    signs = quantile_signs(left, right, 0.5, CLEAR_FACTOR)
+    is_clear = signs * np.log(after / before) >= math.log(CLEAR_FACTOR)
     found: I64 = signs * (is_clear & (np.abs(after - before) * np.minimum(left.calls, right.calls) >= CLEAR_CPU_NS))
     return found
 
@@ -89,8 +87,8 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
         return Ratios(totals[Measure.CPU] * has_reference, expected * speed)
 
     # A single step may have too few calls of the other handlers to show the machine's speed.
-    left, right = (Observed(relative(merged(side.steps, CALL_INTERVALS)), relative(side.instances)) for side in sides)
-    signs = significant_signs(left, right, CALL_INTERVALS, np.full(len(usual), MIN_CPU_CHANGE / 2), 0.0)
+    left, right = (Observed(relative(merged(side.steps, INTERVALS)), relative(side.instances)) for side in sides)
+    signs = significant_signs(left, right, MIN_CPU_CHANGE / 2)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
     is_single = not all(one.has_several_instances for one in sides)
@@ -98,7 +96,7 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     is_large = signs * changes >= math.log1p(MIN_COMMON_CHANGE)
     least += ~is_large * _unevenness(changes, (MAX_UNEVEN_FACTOR - 1) * shared * signs.astype(np.float64))
     is_own = (signs * (changes - shared) >= least) & (signs * changes >= math.log1p(MIN_CPU_CHANGE / 2))
-    is_own &= is_large | (calls.min(axis=0) >= MIN_PRECISE_CALLS)
+    is_own &= is_large | (calls.min(axis=0) >= MIN_CALLS)
     is_widespread = is_large & _is_beyond_machine(signs, changes, cpu_ns[0]) & ~_is_contradicted(sides, changes)
     significant: I64 = signs * (is_own | is_widespread)
     return significant
@@ -123,11 +121,11 @@ def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
     cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
     expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0
-    if is_known.sum() < MIN_STEADY_HANDLERS:  # a release may trade the CPU time of one or two handlers for waiting
+    if is_known.sum() < MIN_HANDLERS:  # a release may trade the CPU time of one or two handlers for waiting
         return np.zeros_like(changes, np.bool_)
     waiting = float(np.median(np.log(after[is_known] / expected[is_known])))
-    is_opposite = (changes < 0) & (waiting >= math.log1p(MIN_DURATION_CHANGE))
-    found: Mask = is_opposite & (np.abs(changes) < math.log(MAX_IDLE_FACTOR))
+    is_opposite = (changes < 0) & (waiting >= math.log1p(MIN_CHANGE))
+    found: Mask = is_opposite & (np.abs(changes) < math.log(MAX_MACHINE_FACTOR))
     return found
 
 
@@ -147,7 +145,7 @@ def _reference_weights(usual_ns: F64, calls: F64, own_changes: F64) -> F64:
     """
     weights: F64 = np.minimum(1.0, np.quantile(usual_ns, 0.5, weights=calls, method="inverted_cdf") / usual_ns)
     is_steady = np.abs(own_changes) < math.log1p(MIN_CPU_CHANGE)
-    return weights * is_steady if is_steady.sum() >= MIN_STEADY_HANDLERS else weights
+    return weights * is_steady if is_steady.sum() >= MIN_HANDLERS else weights
 
 
 def shared_change(changes: F64, cpu_ns: F64) -> float:
@@ -166,27 +164,11 @@ def _voted_quantiles(changes: F64, cpu_ns: F64, quantiles: tuple[float, float]) 
 def _common_sign(sides: Sequence[CallSide], handlers: Mask) -> int:
     """Test whether the combined CPU time per call of ``handlers`` changed, corrected for the mix of calls."""
     chosen = [side.of(handlers) for side in sides]
-    steps, instances = [side.steps for side in chosen], [side.instances for side in chosen]
-    usual = steps[0][Measure.CPU].sum(axis=0) / steps[0].calls.sum(axis=0)
+    usual = chosen[0].mean(Measure.CPU)
 
     def index(totals: CallTotals) -> Ratios:
         return Ratios(totals[Measure.CPU].sum(axis=1, keepdims=True), totals.calls @ usual[:, None])
 
-    left, right = map(index, steps)
-    change = math.log(right.overall[0] / left.overall[0])
-    if _is_contradicted(sides, np.array(change)):
-        return 0
-    # The load of a machine drifts, so more intervals do not average it out. More instances do.
-    over_time = np.mean([_log_variance(one.merged(COMMON_INTERVALS)) for one in (left, right)])
-    over_instances = sum(_log_variance(index(one)) / len(one.calls) for one in instances)
-    least = max(math.log1p(MIN_COMMON_CHANGE), COMMON_DEVIATIONS * math.sqrt(over_time + over_instances))
-    return int(np.sign(change)) if abs(change) >= least and lasts(left, right)[0] else 0
-
-
-def _log_variance(index: Ratios) -> float:
-    """Return the variance of the logarithm of a single ratio. Observations are weighted by their denominators."""
-    ratios = index.each[:, 0]
-    is_known = ratios > 0
-    if is_known.sum() < 2:
-        return 0.0
-    return float(np.cov(np.log(ratios[is_known]), aweights=index.denominators[is_known, 0]))
+    left, right = (Observed(index(side.steps), index(side.instances)) for side in chosen)
+    [sign] = significant_signs(left, right, MIN_COMMON_CHANGE * np.minimum(1.0, right.steps.overall))
+    return 0 if _is_contradicted(sides, np.log(right.steps.overall))[0] else int(sign)

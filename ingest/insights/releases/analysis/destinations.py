@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from ingest.insights.releases.analysis.call_changes import Cause
 from ingest.insights.releases.analysis.code_lines import PathValues
-from ingest.insights.releases.analysis.thresholds import MAX_DESTINATION_CALLS_FACTOR, MIN_DESTINATION_FRACTION
+from ingest.insights.releases.analysis.thresholds import MAJORITY, MIN_CHANGE
 
 
 def slower_destination(added_ns: float, calls: Sequence[PathValues], times: Sequence[PathValues]) -> Cause | None:
@@ -20,9 +20,9 @@ def slower_destination(added_ns: float, calls: Sequence[PathValues], times: Sequ
     growth = {
         key: ns_after[key] - ns_before[key] * max(1.0, count / calls_before[key])
         for key, count in calls_after.items()
-        if 0 < count <= MAX_DESTINATION_CALLS_FACTOR * calls_before[key]
+        if 0 < count <= (1 + MIN_CHANGE) * calls_before[key]
     }
-    if not 0 < MIN_DESTINATION_FRACTION * added_ns <= sum(growth.values()):
+    if not 0 < MAJORITY * added_ns <= sum(growth.values()):
         return None
     key = max(growth, key=growth.__getitem__)
     path = max((path for path in times[1] if (path.own.function, path.leaf.function) == key), key=times[1].__getitem__)

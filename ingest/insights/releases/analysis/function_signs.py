@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ingest.insights.releases.analysis.permutation_test import F64, Ratios
 from ingest.insights.releases.analysis.shared_tree import SharedTree
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
-from ingest.insights.releases.analysis.thresholds import CALLER_INTERVALS, FUNCTION_INTERVALS, LOAD_ERRORS
+from ingest.insights.releases.analysis.thresholds import FUNCTION_INTERVALS, LOAD_ERRORS
 from ingest.profiles.stacks.columns import I64
 
 
@@ -47,7 +47,7 @@ def function_signs(
     """
     names = list(columns)
     left, right = (Observed(_shares(one.steps), _shares(one.instances)) for one in sides)
-    of_total = significant_signs(left, right, FUNCTION_INTERVALS, np.full(len(names), smallest_change), LOAD_ERRORS)
+    of_total = significant_signs(left, right, smallest_change, intervals=FUNCTION_INTERVALS, least_errors=LOAD_ERRORS)
 
     callers = _Callers.of(tree, is_trunk, columns)
     left, right = (Observed(callers.ratios(one.steps), callers.ratios(one.instances)) for one in sides)
@@ -56,7 +56,7 @@ def function_signs(
         right.steps.denominators.sum(axis=0) / sides[1].steps[:, -1].sum(),
     )
     least = smallest_change / np.maximum(rest, smallest_change**2)
-    of_callers = significant_signs(left, right, CALLER_INTERVALS, least, np.where(callers.is_inside, 0, LOAD_ERRORS))
+    of_callers = significant_signs(left, right, least, least_errors=np.where(callers.is_inside, 0, LOAD_ERRORS))
 
     def named(signs: I64) -> dict[str, int]:
         return {names[at]: int(signs[at]) for at in np.flatnonzero(signs).tolist()}

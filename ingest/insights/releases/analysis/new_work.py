@@ -6,6 +6,7 @@ The speed of a machine does not change a function's share of its handler, so few
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -13,22 +14,19 @@ import numpy as np
 from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.code_lines import PathValues, cause_at, grown_line
-from ingest.insights.releases.analysis.permutation_test import F64, merged_rows
-from ingest.insights.releases.analysis.significance import fisher_p_value
+from ingest.insights.releases.analysis.permutation_test import F64, Ratios
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
-    MIN_NEW_WORK_CALLS,
+    MAJORITY,
+    MAX_UNEVEN_FACTOR,
+    MIN_COVERAGE,
     MIN_NEW_WORK_FRACTION,
     MIN_STEPS,
-    NEW_WORK_FACTOR,
-    NEW_WORK_LEVEL,
 )
 from ingest.profiles.stacks.call_sites import NO_SITE
 
-#: The CPU time that counts as one observation: a sample at the default rate.
-_SAMPLE_NS: Final = 10e6
 #: A module's code runs once per process. :class:`WorkSpread` cannot show that: most stacks have a root of this name.
 _MODULE: Final = "<module>"
-_PERIODS: Final = 8
 
 
 class WorkSpread(NamedTuple):
@@ -42,35 +40,33 @@ class WorkSpread(NamedTuple):
     def is_general(self) -> bool:
         """Whether the function runs most of the time, in most instances, and in most of the selected handlers."""
         steps = self.steps[self.steps[:, 1] > 0]
-        if len(steps) < MIN_STEPS or self.instance_fraction < 0.5:
-            return False
-        cpu_ns, calls = merged_rows(steps, _PERIODS).T
-        is_usual = cpu_ns / calls > 0.5 * self.steps[:, 0].sum() / calls.sum()
         reach = np.average(self.handlers[:, 0] > 0, weights=self.handlers[:, 1])
-        return bool(is_usual.mean() > 0.5 and reach >= MIN_NEW_WORK_CALLS)
+        if len(steps) < MIN_STEPS or self.instance_fraction < MAJORITY or reach < MIN_COVERAGE:
+            return False
+        absent, present = (Observed.of_steps(Ratios(factor * steps[:, :1], steps[:, 1:])) for factor in (0, 1))
+        return bool(significant_signs(absent, present, 0.0, is_exact=True)[0])
 
 
-def new_work(change: HandlerChange, before: PathValues, after: PathValues) -> Cause | None:
-    """Return the line whose function takes a much larger share of a handler, unless the work only moved there."""
-    was, now = _by_function(before), _by_function(after)
-    old_ns, new_ns = sum(was.values()), sum(now.values())
-    grown = [one for one in now if one != NO_SITE.function and now[one] * old_ns > NEW_WORK_FACTOR * was[one] * new_ns]
-    if not grown:
-        return None
-    function = max(grown, key=lambda one: now[one] - was[one])
-    added_ns = now[function] - was[function]
-    lost_ns = max((was[one] - now[one] for one in was if one != NO_SITE.function), default=0.0)
-    is_added = added_ns >= max(MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU), 2 * lost_ns)
+def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack_ns: Sequence[float]) -> Cause | None:
+    """Return the line whose function takes a much larger share of a handler, unless the work only moved there.
+
+    ``stack_ns`` is the CPU time that one sampled stack stands for on each side.
+    """
+    sides = _by_function(before), _by_function(after)
+    functions = sorted({*sides[0], *sides[1]})
+    was, now = (np.array([side[function] for function in functions]) for side in sides)
     left, right = (
-        (round(own_ns * side.calls / _SAMPLE_NS), round(all_ns * side.calls / _SAMPLE_NS))
-        for side, own_ns, all_ns in ((change.left, was[function], old_ns), (change.right, now[function], new_ns))
+        Observed.of_hits(cpu_ns * summary.calls / weight, cpu_ns.sum() * summary.calls / weight)
+        for cpu_ns, summary, weight in zip((was, now), (change.left, change.right), stack_ns, strict=True)
     )
-    if (
-        not is_added
-        or 2 * (change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)) < added_ns
-        or fisher_p_value(left, right) > NEW_WORK_LEVEL
-    ):
+    has_grown = significant_signs(left, right, (MAX_UNEVEN_FACTOR - 1) * left.steps.overall) > 0
+    changes_ns = (now - was) * [function != NO_SITE.function for function in functions]
+    if (added_ns := (changes_ns * has_grown).max(initial=0.0)) <= MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU):
         return None
+    handler_added_ns = change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)
+    if not -changes_ns.min() <= MAJORITY * added_ns <= handler_added_ns:
+        return None
+    function = functions[np.argmax(changes_ns * has_grown)]
     site = grown_line(before, {path: ns for path, ns in after.items() if path.own.function == function})
     return cause_at(site, after) if site else None
 

@@ -13,33 +13,24 @@ from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
-from ingest.insights.releases.analysis.call_side import CallSide, Mask
+from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
-from ingest.insights.releases.analysis.durations import (
-    delay_signs,
-    duration_signs,
-    host_factors,
-    median_factor,
-    wait_signs,
-)
-from ingest.insights.releases.analysis.exact_counts import count_signs, outcome_signs, replayed
+from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed, wait_signs
 from ingest.insights.releases.analysis.permutation_test import F64
-from ingest.insights.releases.analysis.significance import fisher_p_value
+from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
-    COUNT_LEVEL,
+    CLEAR_FACTOR,
+    MAJORITY,
+    MAX_HOST_FACTOR,
+    MAX_MACHINE_FACTOR,
     MIN_CALLS,
+    MIN_CHANGE,
     MIN_CPU_MATERIALITY,
-    MIN_DURATION_CHANGE,
+    MIN_HANDLERS,
     MIN_NEW_CPU_NS,
     MIN_NEW_POINTS,
     MIN_NEW_QUERIES,
     MIN_NOTED_COMMON_CHANGE,
-    MIN_RENAMED_FRACTION,
-    MIN_TOGETHER_FRACTION,
-    NEW_FACTOR,
-    NEW_FACTOR_IN_TESTS,
-    SUSPECT_FACTOR,
-    SUSPECT_NS,
 )
 from ingest.profiles.calls import LABEL_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
@@ -126,11 +117,12 @@ def propose_changes(
     }
     suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
     comparison = CallComparison(changes, skipped, limits=(*compress(limits, limits.values()), *stream_limits))
-    hosts = dict(zip(handlers, host_factors(left, right).tolist(), strict=True))
+    duration_factor, host_factors = _duration_factors(left, right)
+    hosts = dict(zip(handlers, host_factors.tolist(), strict=True))
     mixtures = frozenset(one for one in compress(handlers, ~is_replayed[is_compared]) if one.is_mixture)
     if len(mixtures) == len(handlers):
         mixtures |= {WHOLE_SERVICE}
-    return Proposal(comparison, hosts, suspects, median_factor(left, right), mixtures)
+    return Proposal(comparison, hosts, suspects, duration_factor, mixtures)
 
 
 def _too_few(before: float, after: float) -> str:
@@ -149,20 +141,18 @@ def _changes(
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
-    durations = duration_signs(left, right) * has_latency
+    durations = duration_signs(left, right, is_replayed) * has_latency
 
     def signs_of(measure: Measure) -> I64:
         match MEASURE_TABLE[measure].kind:
-            case MeasureKind.OUTCOME:
-                return outcome_signs(left, right, measure, is_replayed)
-            case MeasureKind.COUNT:
-                return count_signs(left, right, measure, is_replayed)
+            case MeasureKind.OUTCOME | MeasureKind.COUNT:
+                return mean_signs(left, right, measure, is_replayed)
             case MeasureKind.WAIT:
                 return wait_signs(left, right, measure, durations)
             case MeasureKind.DURATION:
                 return durations
             case MeasureKind.DELAY:
-                return delay_signs(left, right, measure) * has_latency
+                return mean_signs(left, right, measure, is_replayed) * has_latency
             case MeasureKind.CPU:
                 return cpu | common_cpu if len(handlers) == 1 else cpu
 
@@ -184,7 +174,7 @@ def _stream_changes(
     handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask
 ) -> Iterator[HandlerChange]:
     """Judge streams by their outcomes. All their other measures depend on how long their clients stay."""
-    signs = {measure: outcome_signs(left, right, measure, is_replayed) for measure in measures_of(MeasureKind.OUTCOME)}
+    signs = {measure: mean_signs(left, right, measure, is_replayed) for measure in measures_of(MeasureKind.OUTCOME)}
     for at, handler in enumerate(handlers):
         if sizes := {measure: float(_points(left, right, measure)[at]) for measure in signs if signs[measure][at]}:
             yield HandlerChange(handler, left.summary(at), right.summary(at), sizes, {})
@@ -199,11 +189,16 @@ def _suspects(
 ) -> Iterator[HandlerChange]:
     before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
     known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, *measures_of(MeasureKind.COUNT)}}
-    has_grown = (after >= SUSPECT_FACTOR * before) & right.has_steps
-    if len(handlers) > 2 and WHOLE_SERVICE not in known and has_grown.mean() >= 0.5 and points.sum() > 0:
+    has_grown = (after > before) & right.has_steps
+    if (
+        len(handlers) >= MIN_HANDLERS
+        and WHOLE_SERVICE not in known
+        and has_grown.mean() >= MAJORITY
+        and points.sum() > 0
+    ):
         was, now = (side.mixed_summary(right.calls) for side in (left, right))
         yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
-    has_grown &= ((after - before) * right.calls >= SUSPECT_NS) & (points >= 100 * smallest_change)
+    has_grown &= points >= 100 * smallest_change
     has_grown &= [one not in known and not one.is_mixture for one in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
@@ -214,28 +209,24 @@ def _suspects(
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
     """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros."""
     before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
-    sign = int(np.sign(after - before)) if abs(after - before) >= MIN_DURATION_CHANGE * min(before, after) else 0
-    return np.full_like(signs, sign if (signs == sign).sum() >= max(3, MIN_TOGETHER_FRACTION * len(signs)) else 0)
+    sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
+    return np.full_like(signs, sign if (signs == sign).sum() >= max(MIN_HANDLERS, MAJORITY * len(signs)) else 0)
 
 
 def _new_handlers(
     handlers: Sequence[Handler], left: CallSide, right: CallSide, is_eligible: Mask
 ) -> Iterator[HandlerChange]:
     """Yield the expensive handlers that have calls only on the right side."""
-
-    def only_on(side: CallSide, other: CallSide) -> list[int]:
-        """Return the handlers that are too frequent on ``side`` to be missing from ``other`` by chance."""
-        wholes = round(side.calls.sum()), round(other.calls.sum())
-        return [
-            at
-            for at in np.flatnonzero((side.calls > 0) & (other.calls == 0)).tolist()
-            if fisher_p_value((round(side.calls[at]), wholes[0]), (0, wholes[1])) <= COUNT_LEVEL
-        ]
-
-    gone, factor = only_on(left, right), NEW_FACTOR_IN_TESTS if replayed(left, right).any() else NEW_FACTOR
+    # A rare handler may be missing from one side by chance.
+    is_one_sided = (left.calls == 0) | (right.calls == 0)
+    was, now = (Observed.of_hits(side.calls * is_one_sided, side.calls.sum()) for side in (left, right))
+    signs = significant_signs(was, now, 0.0)
+    # The mix of a test suite says nothing about real traffic, so there a new handler must clearly cost more than usual.
+    # Otherwise it must only not clearly cost less.
+    factor = CLEAR_FACTOR if replayed(left, right).any() else 1 / CLEAR_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
-    for at in filter(is_eligible.__getitem__, only_on(right, left)):
+    for at in np.flatnonzero(is_eligible & (signs > 0)).tolist():
         sizes = {}
         for measure, least in _MIN_NEW_COST.items():
             before, cost = left.mean(measure), right.mean(measure)[at]
@@ -244,10 +235,20 @@ def _new_handlers(
             )
             points = float(100 * cost * right.calls[at] / (right.mean(measure) @ (right.calls * is_eligible) or 1.0))
             is_expensive = cost >= max(least, factor * typical)
-            if is_expensive and points >= MIN_NEW_POINTS and not (before[gone] >= MIN_RENAMED_FRACTION * cost).any():
+            if is_expensive and points >= MIN_NEW_POINTS and not (MAX_MACHINE_FACTOR * before[signs < 0] >= cost).any():
                 sizes[measure] = points
         if sizes:
             yield HandlerChange(handlers[at], CallSummary(), right.summary(at), sizes, {})
+
+
+def _duration_factors(left: CallSide, right: CallSide) -> tuple[float, F64]:
+    """Return the median factor by which the durations changed: of all handlers, and for each one, of the others."""
+    before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)
+    known, of_others = np.flatnonzero((before > 0) & (after > 0)), np.ones(len(before))
+    factors = after[known] / before[known]
+    if len(known) > 1:
+        of_others[known] = np.exp([np.median(np.log(np.delete(factors, at))) for at in range(len(known))])
+    return float(np.median(factors)) if len(known) else 1.0, np.clip(of_others, 1 / MAX_HOST_FACTOR, MAX_HOST_FACTOR)
 
 
 def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:

@@ -52,6 +52,12 @@ class Ratios:
         ratios: F64 = self.numerators / np.where(self.denominators > 0, self.denominators, np.nan)
         return ratios
 
+    def of(self, is_chosen: NDArray[np.bool_]) -> Ratios:
+        """Return some of the ratios, without the observations that have none of them."""
+        numerators, denominators = self.numerators[:, is_chosen], self.denominators[:, is_chosen]
+        is_filled = (numerators + denominators).any(axis=1)
+        return Ratios(numerators[is_filled], denominators[is_filled])
+
     def merged(self, most: int) -> Ratios:
         """Merge adjacent observations into groups of nearly equal size. ``most`` is the maximum number of groups."""
         return Ratios(merged_rows(self.numerators, most), merged_rows(self.denominators, most))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -12,25 +11,27 @@ import numpy as np
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import HandlerChange, ScriptCosts, UncomparedHandler
+from ingest.insights.releases.analysis.measure_signs import smallest_change
 from ingest.insights.releases.analysis.per_call import Proposal
+from ingest.insights.releases.analysis.permutation_test import Ratios
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
+    MAX_MACHINE_FACTOR,
     MIN_CALLS,
     MIN_COMMON_CHANGE,
-    MIN_FEW_RUNS_CHANGE,
-    MIN_QUERIES,
-    MIN_QUERY_CHANGE,
-    MIN_RUN_CHANGE_NS,
+    MIN_COVERAGE,
+    MIN_DELAY_NS,
     MIN_RUN_CPU_CHANGE_NS,
-    MIN_RUN_FRACTION,
     MIN_RUNS,
-    RUN_RANK_DEVIATIONS,
+    SIGNIFICANCE_LEVEL,
 )
 from ingest.profiles.calls import Handler
 
-#: One summary per run, by script.
+#: One summary per run, newest first, by script.
 Runs = Mapping[Handler, Sequence[CallSummary]]
 
-_TIMES: Final = (Measure.CPU, Measure.DURATION)
+#: The smallest changes. The start of an interpreter varies, above all the time for reading its files.
+_TIMES: Final = {Measure.CPU: MIN_RUN_CPU_CHANGE_NS, Measure.DURATION: MIN_DELAY_NS}
 _TOO_FEW: Final = f"fewer than {MIN_RUNS} runs on a side"
 _NOT_COMPARED: Final = f"No script has {MIN_RUNS} runs on both sides."
 
@@ -81,29 +82,28 @@ def run_ratio(runs: Sequence[Runs], cpu_ns: Sequence[float]) -> float | None:
     for side, sampled_ns in zip(runs, cpu_ns, strict=True):
         [summaries] = side.values()
         smaller_ns, larger_ns = sorted((sampled_ns, sum(run.total(Measure.CPU) for run in summaries)))
-        if smaller_ns <= MIN_RUN_FRACTION * larger_ns:
+        if smaller_ns <= MIN_COVERAGE * larger_ns:
             return None
         means.append(sampled_ns / len(summaries))
     return means[1] / means[0]
 
 
 def _differs(measure: Measure, left: Sequence[CallSummary], right: Sequence[CallSummary]) -> bool:
-    """Return whether the medians are far apart, and a Mann-Whitney test agrees."""
-    before, after = (np.sort([run.mean(measure) for run in runs]) for runs in (left, right))
-    smaller, larger = sorted((np.median(before), np.median(after)))
-    time_change = MIN_COMMON_CHANGE if min(len(left), len(right)) >= MIN_CALLS else MIN_FEW_RUNS_CHANGE
-    least, fraction = {
-        Measure.FAILURES: (1, 0),
-        Measure.QUERIES: (MIN_QUERIES, MIN_QUERY_CHANGE),
-        Measure.CPU: (MIN_RUN_CPU_CHANGE_NS, time_change),
-        Measure.DURATION: (MIN_RUN_CHANGE_NS, time_change),
-    }[measure]
-    # The share of the pairs in which the right run is the larger; ties count half.
-    share = np.mean([before.searchsorted(after, "left"), before.searchsorted(after, "right")]) / len(left)
-    deviation = math.sqrt((len(left) + len(right) + 1) / (12 * len(left) * len(right)))
-    return bool(
-        larger - smaller >= max(least, fraction * smaller) and abs(share - 0.5) >= RUN_RANK_DEVIATIONS * deviation
-    )
+    """Return whether the median runs are far apart. Ranks are tested, so that one cold start hides nothing."""
+    before, after = (np.array([run.mean(measure) for run in reversed(runs)]) for runs in (left, right))
+    smaller, larger = np.sort([np.median(before), np.median(after)])
+    if measure in _TIMES:  # a few runs may all have met a busy machine
+        fraction = MIN_COMMON_CHANGE if min(len(left), len(right)) >= MIN_CALLS else MAX_MACHINE_FACTOR - 1
+        least = max(_TIMES[measure], fraction * smaller)
+    else:
+        least = smallest_change(measure, smaller, larger)
+    if larger - smaller < least:
+        return False
+    both = np.sort([*before, *after])
+    ranks = ((both.searchsorted(side) + both.searchsorted(side, "right"))[:, None] / 2 for side in (before, after))
+    was, now = (Observed.of_steps(Ratios(side, np.ones_like(side))) for side in ranks)
+    # The test is two-sided, but only one direction fails a gate.
+    return bool(significant_signs(was, now, 1.0, level=2 * SIGNIFICANCE_LEVEL)[0])
 
 
 def _points(script: ScriptCosts, measure: Measure) -> float:

@@ -258,3 +258,12 @@ MIN_RUN_FRACTION: Final = 0.8
 #: slower if the longer calls account for this fraction of a handler's added duration.
 MAX_DESTINATION_CALLS_FACTOR: Final = 1.25
 MIN_DESTINATION_FRACTION: Final = 0.5
+
+INTERVALS: Final = 12
+CLEAR_FACTOR: Final = 2.0
+MIN_CHANGE: Final = 0.25
+MAJORITY: Final = 0.5
+MIN_HANDLERS: Final = 3
+MAX_MACHINE_FACTOR: Final = 1.6
+MIN_COVERAGE: Final = 0.75
+UNSAMPLED_STACKS: Final = 2

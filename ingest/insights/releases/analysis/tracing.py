@@ -19,9 +19,9 @@ from ingest.insights.releases.analysis.destinations import slower_destination
 from ingest.insights.releases.analysis.new_work import WorkSpread, new_work
 from ingest.insights.releases.analysis.per_call import Proposal
 from ingest.insights.releases.analysis.thresholds import (
-    MIN_DURATION_CHANGE,
+    CLEAR_FACTOR,
+    MIN_CHANGE,
     MIN_DURATION_NS,
-    MIN_NOTED_DURATION_FACTOR,
     MIN_UNEVEN_GROWTH_FACTOR,
     REPORTED_WAIT_FRACTION,
 )
@@ -33,6 +33,8 @@ from ingest.profiles.stacks.thread_states import StateTimes
 StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 #: The same for its thread states per call.
 StateReader = Callable[[Handler], Sequence[StateTimes]]
+#: The same for the CPU time that one of its stacks stands for.
+WeightReader = Callable[[Handler], Sequence[float]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
 _MAX_TRACED: Final = 10
@@ -45,11 +47,13 @@ _BUSY_HOST: Final = (
 )
 
 
-def with_new_work(proposal: Proposal, read: StackReader, spread: Callable[[Handler, str], WorkSpread]) -> Proposal:
+def with_new_work(
+    proposal: Proposal, read: StackReader, stack_ns: WeightReader, spread: Callable[[Handler, str], WorkSpread]
+) -> Proposal:
     """Add the suspects whose stacks show new work to the changes. ``spread`` says where a function ran."""
     changes = {one.handler: one for one in proposal.comparison.changes or ()}
     for one in proposal.suspects:
-        cause = new_work(one, *read(one.handler, Measure.CPU))
+        cause = new_work(one, *read(one.handler, Measure.CPU), stack_ns(one.handler))
         if cause is not None and spread(one.handler, cause.site.function).is_general:
             sizes = {**changes.get(one.handler, one).sizes, **one.sizes}
             changes[one.handler] = replace(one, sizes=sizes, causes={Measure.CPU: cause})
@@ -59,7 +63,9 @@ def with_new_work(proposal: Proposal, read: StackReader, spread: Callable[[Handl
     return proposal
 
 
-def confirmed(proposal: Proposal, read: StackReader, read_states: StateReader) -> CallComparison:
+def confirmed(
+    proposal: Proposal, read: StackReader, read_states: StateReader, stack_ns: WeightReader
+) -> CallComparison:
     """Drop the changes in duration that a busy host can explain, and sort the remaining changes."""
     if proposal.comparison.changes is None:
         return proposal.comparison
@@ -71,7 +77,9 @@ def confirmed(proposal: Proposal, read: StackReader, read_states: StateReader) -
         if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
             traced += 1
             has_budget = traced <= _MAX_TRACED or one.handler == WHOLE_SERVICE
-            change = _with_duration(one, sign, host_factor, read if has_budget else lambda *_: ({}, {}), read_states)
+            change = _with_duration(
+                one, sign, host_factor, read if has_budget else lambda *_: ({}, {}), read_states, stack_ns
+            )
             if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
             elif change is None and _is_only_much_longer(one, host_factor):
@@ -114,16 +122,14 @@ def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
     short, long = (one.left, one.right)[::sign]
     pairs = (short.mean(Measure.DURATION), long.mean(Measure.DURATION)), (short.median_ns, long.median_ns)
     return has_longer_tail(short, long, host_factor) or any(
-        before
-        and after
-        and after - host_factor * before >= max(MIN_DURATION_NS, MIN_DURATION_CHANGE * host_factor * before)
+        before and after and after - host_factor * before >= max(MIN_DURATION_NS, MIN_CHANGE * host_factor * before)
         for before, after in pairs
     )
 
 
 def _is_only_much_longer(one: HandlerChange, host_factor: float) -> bool:
     before, after = (side.mean(Measure.DURATION) for side in (one.left, one.right))
-    return one.sizes.keys() <= {*_TIMES} and after >= MIN_NOTED_DURATION_FACTOR * host_factor * before
+    return one.sizes.keys() <= {*_TIMES} and after >= CLEAR_FACTOR * host_factor * before
 
 
 def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:
@@ -146,13 +152,18 @@ def _repeats_wait(service: HandlerChange, others: Sequence[HandlerChange], read:
 
 
 def _with_duration(
-    one: HandlerChange, sign: int, host_factor: float, read: StackReader, read_states: StateReader
+    one: HandlerChange,
+    sign: int,
+    host_factor: float,
+    read: StackReader,
+    read_states: StateReader,
+    stack_ns: WeightReader,
 ) -> HandlerChange | None:
     """Add the line that waits. Return None if neither waiting, CPU time nor queries explain the duration."""
     wall = read(one.handler, Measure.DURATION)
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
     states = read_states(one.handler) if all(wall) else ({}, {})
-    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states))[::sign]
+    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states, stack_ns(one.handler)))[::sign]
     if (waits := longer_waits(short, long, host_factor)) is None:
         parts = measures_of(MeasureKind.CPU, MeasureKind.WAIT)
         work_ns = sum(long.summary.mean(measure) - short.summary.mean(measure) for measure in parts)

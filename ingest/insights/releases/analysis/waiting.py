@@ -17,17 +17,17 @@ from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.code_lines import CodePath, PathValues
 from ingest.insights.releases.analysis.thresholds import (
     BLOCKING_FACTOR,
+    CLEAR_FACTOR,
     HOT_BLOCKING_FACTOR,
     MAX_BLOCKING_FUNCTIONS,
     MAX_HOST_FACTOR,
-    MAX_QUEUEING_FACTOR,
-    MIN_DURATION_CHANGE,
+    MAX_UNEVEN_FACTOR,
+    MIN_CHANGE,
+    MIN_COVERAGE,
+    MIN_DELAY_NS,
     MIN_DURATION_NS,
-    MIN_LIBRARY_WAIT_NS,
-    MIN_STATE_COVERAGE,
-    MIN_TAIL_CHANGE,
     MIN_WAIT_TO_CPU_FACTOR,
-    UNSAMPLED_NS,
+    UNSAMPLED_STACKS,
 )
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.profiles.stacks.thread_states import GIL, RUNNABLE, StateTimes
@@ -40,6 +40,7 @@ class TimedCall(NamedTuple):
     wall: PathValues
     cpu: PathValues
     states: StateTimes
+    stack_ns: float  #: the CPU time that one sampled stack stands for
 
     @property
     def wait_ns(self) -> float:
@@ -49,7 +50,7 @@ class TimedCall(NamedTuple):
     @property
     def unsampled_ns(self) -> float:
         """The CPU time that a line may have used without being sampled."""
-        return UNSAMPLED_NS / self.summary.calls
+        return UNSAMPLED_STACKS * self.stack_ns / self.summary.calls
 
     @property
     def noise_ns(self) -> float:
@@ -68,9 +69,9 @@ class TimedCall(NamedTuple):
         They do not if some processes have an older profiler, or if the kernel hides the states.
         """
         covered_ns = sum(sum(times.values()) for times in self.states.values())
-        return covered_ns >= MIN_STATE_COVERAGE * sum(
+        return covered_ns >= MIN_COVERAGE * sum(
             self.wall.values()
-        ) > 0 and self.runnable_ns + self.noise_ns >= MIN_STATE_COVERAGE * sum(self.cpu.values())
+        ) > 0 and self.runnable_ns + self.noise_ns >= MIN_COVERAGE * sum(self.cpu.values())
 
     @property
     def blocked(self) -> PathValues:
@@ -99,7 +100,7 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
         return None
     if not long.wall:
         least_ns = max(
-            short.wait_ns * ((1 + MIN_DURATION_CHANGE) * host_factor - 1),
+            short.wait_ns * ((1 + MIN_CHANGE) * host_factor - 1),
             MIN_WAIT_TO_CPU_FACTOR * long.summary.mean(Measure.CPU),
         )
         return LongerWaits({}, {}) if added_ns >= least_ns else None
@@ -112,14 +113,14 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
         host_factor = max(host_factor, _queueing_factor(short, long))
         # A longer wait also counts if the host has added still more, provided that it would count on an idle host.
         idle_ns = short.summary.mean(Measure.CPU) + sum(before.values())
-        least_ns = max(MIN_DURATION_NS, MIN_DURATION_CHANGE * idle_ns, long.noise_ns)
+        least_ns = max(MIN_DURATION_NS, MIN_CHANGE * idle_ns, long.noise_ns)
         is_material |= now - host_factor * was >= least_ns
     else:
         # The rest of the call shows the state of the host too, even if there is no other handler.
         rest_before, rest_after = sum(short.wall.values()) - was, sum(long.wall.values()) - now
         rest_factor = (rest_after + long.noise_ns) / (rest_before + long.noise_ns)
         host_factor = max(host_factor, min(rest_factor, MAX_HOST_FACTOR))
-    is_beyond_host = now >= (1 + MIN_DURATION_CHANGE) * host_factor * was or has_longer_tail(
+    is_beyond_host = now >= (1 + MIN_CHANGE) * host_factor * was or has_longer_tail(
         short.summary, long.summary, host_factor
     )
     if not (is_material and is_beyond_host):
@@ -129,7 +130,7 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
 
 def has_longer_tail(short: CallSummary, long: CallSummary, host_factor: float) -> bool:
     """Return whether the 95th percentile grew clearly more than ``host_factor``."""
-    return bool(short.p95_ns and long.p95_ns and long.p95_ns >= (1 + MIN_TAIL_CHANGE) * host_factor * short.p95_ns)
+    return bool(short.p95_ns and long.p95_ns and long.p95_ns >= CLEAR_FACTOR * host_factor * short.p95_ns)
 
 
 def _queueing_factor(short: TimedCall, long: TimedCall) -> float:
@@ -138,7 +139,7 @@ def _queueing_factor(short: TimedCall, long: TimedCall) -> float:
     before, after = (
         max(1.0, (call.runnable_ns + noise_ns) / (sum(call.cpu.values()) + noise_ns)) for call in (short, long)
     )
-    return 1 + MAX_QUEUEING_FACTOR * (after / before - 1)
+    return 1 + MAX_UNEVEN_FACTOR * (after / before - 1)
 
 
 def _inferred_blocking(call: TimedCall) -> PathValues:
@@ -156,7 +157,7 @@ def _grown_functions(before: PathValues, after: PathValues) -> list[tuple[str, s
     """Return the few pairs of an application function and a leaf function whose waiting grew most."""
     was = _by_functions(before)
     growth = {pair: ns - was[pair] for pair, ns in _by_functions(after).items()}
-    grown = [pair for pair in growth if growth[pair] > (0 if pair[0] != NO_SITE.function else MIN_LIBRARY_WAIT_NS)]
+    grown = [pair for pair in growth if growth[pair] > (0 if pair[0] != NO_SITE.function else MIN_DELAY_NS)]
     return sorted(grown, key=growth.__getitem__)[-MAX_BLOCKING_FUNCTIONS:]
 
 
