@@ -9,6 +9,8 @@ from enum import StrEnum
 from phlareweb.agent.delivery.validation import is_server_url, parse_labels
 from phlareweb.config.variables import Problem, ProblemId, Variables
 
+#: As in pyproject.toml. The profiler may run in an environment that lacks its metadata.
+VERSION = "0.10.0"
 DEFAULT_SAMPLE_RATE_HZ = 100
 #: Above this rate the overhead outweighs the gain in resolution.
 MAX_SAMPLE_RATE_HZ = 1000
@@ -74,6 +76,12 @@ class AgentConfig:
     def has_budget(self) -> bool:
         """Whether a steady service may take fewer samples."""
         return not self.is_rate_fixed and self.sample_rate_hz == DEFAULT_SAMPLE_RATE_HZ and self.clock is Clock.CPU
+
+    @property
+    def description(self) -> str:
+        """The version, and the options that change what is measured or what a call costs. The server compares these."""
+        options = [name for name in ("memory", "outgoing", "queue_time", "sql") if getattr(self, name)]
+        return f"{VERSION} ({', '.join(options)})" if options else VERSION
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:

@@ -224,6 +224,7 @@ class Channel:
             config.packages,
             is_server=self.server_pid == _getpid(),
             pool=self._pools.get(_getpid()),
+            profiler=config.description,
         )._replace(**fields)
 
     def _spawn(self) -> None:

@@ -136,7 +136,7 @@ class _Inventory:
 
 
 class PackageInventories:
-    """The distributions that the processes of each service and release have imported.
+    """The distributions that the processes of each service and release have imported, and their profiler.
 
     Files are read only when a module is imported, because the environment may be upgraded while a program runs.
     """
@@ -150,7 +150,7 @@ class PackageInventories:
         by_environment: dict[tuple[tuple[str, str], ...], set[str]] = {}
         for stack, labels in imports.samples:
             by_environment.setdefault(labels, set()).update(module for module, _, _ in stack)
-        versions = dict(inventory.versions)
+        versions = inventory.versions | {("[profiler]", ""): sender.profiler}
         for ((_, python), *folders), modules in by_environment.items():
             versions["Python", ""] = python
             with suppress(OSError), file_permissions_of(source.uid, source.gid):

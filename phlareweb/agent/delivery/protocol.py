@@ -98,6 +98,7 @@ class ProcessMessage(NamedTuple):
     descriptors: tuple[str, ...] = ()
     sampling: SamplingSettings = SamplingSettings()
     packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
+    profiler: str = ""  #: see ``AgentConfig.description``
     #: The program's name and monotonic start time. Only in its first message, and only if it may be a run.
     run: tuple[str, int] | None = None
     #: The fields of each ``RunningCall``, from a process that has no event log.

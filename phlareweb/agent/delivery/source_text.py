@@ -30,7 +30,7 @@ HOT_SHARE = 0.01
 MAX_TEXT_BYTES = 32 * 1024
 #: An upload waits at most this long for the source files of one profile. The remaining profiles then get no text.
 _READ_SECONDS = 0.25
-_LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d")
+_LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python\d|/phlareweb/agent/")
 #: Checking that a file is unchanged takes a system call per folder, and a running program hardly reloads libraries.
 _LIBRARY_CHECK_SECONDS = 300.0
 

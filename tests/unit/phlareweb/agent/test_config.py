@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from django.conf import settings
 
 from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config, doubtful_labels
 from phlareweb.config.env import Environment
@@ -101,3 +102,7 @@ def test_packages_are_import_names():
     config, problems = read(PACKAGES="shop, shop-billing,acme")
 
     assert (config.packages, problems) == (("shop", "acme"), ["PHLARE_AGENT_PACKAGES"])
+
+
+def test_the_description_has_the_version_of_the_project_and_what_is_measured() -> None:
+    assert read(OUTGOING="0", SQL="1")[0].description == f"{settings.VERSION} (queue_time, sql)"

@@ -90,10 +90,10 @@ def test_a_release_is_reported_once_per_interval_with_the_versions_that_it_impor
     install(tmp_path, "cart-1.0.dist-info", "cart/__init__.py")
     install(tmp_path, "tax-2.0.dist-info", "tax/__init__.py")
     inventories, source = PackageInventories(), SourceRequest(0, os.geteuid(), os.getegid())
-    inventories.add(process(1), source, imports("cart"))
+    inventories.add(process(1)._replace(profiler="1.2"), source, imports("cart"))
     (tmp_path / "cart-1.0.dist-info").rename(tmp_path / "cart-1.1.dist-info")
 
-    assert [reported(2, 10), reported(1, 11)] == [["Python 3.12.1", "cart 1.0"], []]
-    assert reported(1, 10 + REPEAT_SECONDS) == ["Python 3.12.1", "cart 1.0"]
-    inventories.add(process(2), source, imports("tax"))
-    assert reported(1, 11 + REPEAT_SECONDS) == ["Python 3.12.1", "cart 1.0", "tax 2.0"]
+    assert [reported(2, 10), reported(1, 11)] == [["[profiler] 1.2", "Python 3.12.1", "cart 1.0"], []]
+    assert reported(1, 10 + REPEAT_SECONDS) == ["[profiler] 1.2", "Python 3.12.1", "cart 1.0"]
+    inventories.add(process(2)._replace(profiler="1.2"), source, imports("tax"))
+    assert reported(1, 11 + REPEAT_SECONDS) == ["[profiler] 1.2", "Python 3.12.1", "cart 1.0", "tax 2.0"]
