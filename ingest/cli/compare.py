@@ -107,8 +107,8 @@ def compare(
     Instead of a release you can give a time. That side then starts at this time and has the same length as the range
     between --from and --until. If a release has that name, the release is meant.
 
-    Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, 2 usage error or failed
-    request.
+    Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, or the release only
+    crashed, 2 usage error or failed request.
     """
     fails = _limit(limit)
     server = context.server()

@@ -35,8 +35,10 @@ class Limit:
         """Return the routes, tasks, functions and the process's memory that exceed the threshold.
 
         Only significant changes count, and the effect of a change in load is removed before the comparison with the
-        threshold.
+        threshold. A release that only crashed exceeds every threshold.
         """
+        if result.get("crashes"):
+            return [result["crashes"]]
         if result["verdict"] in ("equal", "load"):
             return []
         sides = {"+": {1}, "-": {-1}, "": {1, -1}}[self.sign]

@@ -15,6 +15,7 @@ from ingest.insights.service_stats.line_table import (
     KIND_NAMES,
     NAMED_ROWS,
     NOTABLE_SHARE,
+    PROFILER,
     LineCosts,
     LineRow,
     explained_growth,
@@ -65,7 +66,7 @@ class LineTable:
         least = NOTABLE_SHARE * max(totals) + unsampled if before else math.inf
         named = [row for row in rows if row.now.is_at(wanted)]
         named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
-        opened = max(named or rows, key=lambda row: max(0, _notable_change(row, least)))
+        opened = max(named or rows, key=lambda row: (row.shown.site != PROFILER, max(0, _notable_change(row, least))))
         most = max(row.now.total for row in rows)
         return {
             "titles": self.titles,

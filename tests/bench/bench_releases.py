@@ -3,6 +3,8 @@
 All releases run side by side under ``phlare run`` and push to a real server. Each comparison takes a random interval of
 the base release and another random interval of the other release. The intervals overlap, so the comparisons are not
 independent. With the word ``crowded``, a changing number of busy processes runs too.
+
+The error rates on simulated releases come first. With the word ``simulated``, only those are printed.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
 from tests.integration.agent.receiver import PROGRAMS, environment
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.comparing.scoreboard import scores
 
 SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", sized(300, 6)))
 COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(100, 1)))
@@ -123,7 +126,15 @@ def is_right(release: str, result: Any) -> bool:
     return cart["query_change"] == "grew" and cart["query_source"].startswith("releases.py:")
 
 
-def main() -> None:
+def print_error_rates() -> None:
+    """Print the false alarms and misses of verdicts. Thresholds are tuned on the seeds below 100."""
+    for score in scores(range(100, 100 + sized(10, 1))):
+        kind, errors = ("false alarms", score.alarms) if score.is_harmless else ("missed", score.trials - score.alarms)
+        figure = {"name": f"verdicts: {score.scenario}, {kind}", "value": errors, "trials": score.trials}
+        print(json.dumps(figure), flush=True)
+
+
+def compare_real_releases() -> None:
     """Record the traffic, and print how often each kind of release is judged correctly."""
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         cluster = Cluster(Path(folder), arguments=("--ingesters", "1", "--replication-factor", "1"))
@@ -153,4 +164,6 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    print_error_rates()
+    if "simulated" not in sys.argv:
+        compare_real_releases()

@@ -138,6 +138,14 @@ class MemoryChangeResponse(serializers.Serializer):
     points = serializers.FloatField(help_text="The change in percent of `left_bytes`.")
 
 
+class CrashesResponse(serializers.Serializer):
+    """The deaths or failed runs of the right side."""
+
+    count = serializers.IntegerField()
+    cause = serializers.CharField(help_text="Of the latest: the class of an exception, or how the process ended.")
+    position = serializers.CharField(help_text="Its `file:line`, if known.")
+
+
 class LineCauseResponse(CauseLineResponse):
     """The line of application code or of a template that accounts for most of a change. Empty if there is none."""
 
@@ -228,6 +236,7 @@ class CompareResponse(ValuesResponse):
         ),
     )
     memory = MemoryChangeResponse(allow_null=True, help_text="Set if the memory of a process decides the verdict.")
+    crashes = CrashesResponse(allow_null=True, help_text="Set if the right side only crashed. The verdict is `slower`.")
     upgrades = ListedUpgradeResponse(many=True)
     upgrade_sentence = serializers.CharField(help_text="Lists up to ten of `upgrades`.")
     smallest_change_points = serializers.FloatField()

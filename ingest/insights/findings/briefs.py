@@ -41,8 +41,8 @@ def brief_cause(cause: Cause | None) -> str:
     if cause is None:
         return ""
     if (growth := cause.growth) and growth.upgrade:
-        return f"{growth.upgrade.title}: {growth.origin.site.function}"
-    detail = cause.detail or (growth.origin.site.function if growth else "")
+        return f"{growth.upgrade.title}: {growth.origin.site.name}"
+    detail = cause.detail or (growth.origin.site.name if growth else "")
     return ": ".join(filter(None, (brief_site(cause.site), detail)))
 
 
@@ -50,7 +50,7 @@ def brief_site(site: CallSite | None) -> str:
     """Return a function with its file and line."""
     if site is None:
         return ""
-    return f"{site.function} ({site.position})" if site.position else site.function
+    return f"{site.name} ({site.position})" if site.position else site.function
 
 
 def _figure(measure: Measure, mean: float) -> str:

@@ -16,6 +16,8 @@ import msgspec
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.briefs import ARROW, brief_cause, brief_change, leading_measure
 from ingest.insights.findings.findings import (
+    DestinationShare,
+    Evidence,
     Finding,
     FindingKind,
     Link,
@@ -37,8 +39,10 @@ from ingest.insights.releases.status import release_status
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.text.statements import short_statement
 from ingest.text.units import counted
 from ingest.time_units import MS_PER_MINUTE
 
@@ -50,6 +54,8 @@ _REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
 _RECENT_MS: Final = 40 * MS_PER_MINUTE
 #: Maximum number of routes and tasks of one release that are listed.
 _MAX_LISTED: Final = 20
+#: What the users of a service notice, the worst first.
+_SYMPTOMS: Final = (Measure.FAILURES, Measure.DURATION, Measure.QUEUE_TIME)
 
 #: Takes a PromQL expression and a label, and returns a chart that ends now.
 Draw = Callable[[str, str], Sparkline | None]
@@ -200,6 +206,17 @@ def _slower_destination(change: HandlerChange) -> Cause | None:
     return None if has_upgrade or fails_elsewhere or change.signs.get(Measure.QUERIES) == 1 else destination
 
 
+def _is_statement(cause: Cause, change: HandlerChange) -> bool:
+    """Return whether a cause's detail is SQL. If statements are not sent, a query has the name of a function."""
+    return " " in cause.detail and cause in map(change.causes.get, (Measure.QUERIES, Measure.SQL_TIME))
+
+
+def _brief_cause(change: HandlerChange) -> str:
+    if (cause := change.cause) and _is_statement(cause, change):
+        cause = cause._replace(detail=short_statement(cause.detail))
+    return brief_cause(cause)
+
+
 @dataclass(frozen=True, slots=True)
 class _ReleaseFindings:
     """Builds the findings about one release."""
@@ -234,18 +251,19 @@ class _ReleaseFindings:
         destination = _slower_destination(change)
         if change.handler.name:
             site = line.site if (line := destination or change.cause) else None
-            path = endpoint(service, change.handler, site, from_ms, **releases, show="failed" * is_failing)
+            path = endpoint(service, change.handler, site, from_ms, **releases, show="failed" if is_failing else "")
         sides = (
             replace(sel, matchers=(*sel.matchers, *change.handler.exact_matchers)) for sel in (self.before, self.after)
         )
         more = [Link(f"Compare with {self.release.before}", difference(*sides))]
-        more += [Link(f"All {count} routes and tasks that got worse", overview)] * bool(others or count > _MAX_LISTED)
+        if others or count > _MAX_LISTED:
+            more.append(Link(f"All {count} routes and tasks that got worse", overview))
         and_more = f" and {len(others)} more" if others else ""
         affected = ", ".join(other.handler.title or "all calls" for other in others)
         title = self._title("got worse" if is_failing else "got slower", names_release=False)
         value, outlier = self.release.value, self._outlier(change)
         described = describe_handler(change, "" if destination else value, first=leading_measure(change))
-        cause = f"{destination.detail} got slower" if destination else brief_cause(change.cause)
+        cause = f"{destination.detail} got slower" if destination else _brief_cause(change)
         cause = ", on ".join(filter(None, (cause, outlier)))
         sentences = [f"{title}: {described}"]
         if destination:
@@ -271,6 +289,26 @@ class _ReleaseFindings:
             size=change.points,
             more=tuple(more),
             is_failing=is_failing,
+            evidence=(self._evidence(change, outlier), *(self._evidence(other, "") for other in others)),
+        )
+
+    def _evidence(self, change: HandlerChange, host: str) -> Evidence:
+        measure = next((name for name in _SYMPTOMS if change.signs.get(name) == 1), None) or leading_measure(change)
+        destination = _slower_destination(change) if measure is Measure.DURATION else None
+        cause = destination or change.cause or Cause(NO_SITE)
+        return Evidence(
+            handler=change.handler,
+            measure=measure,
+            before=change.left.mean(measure),
+            after=change.right.mean(measure),
+            since_ms=self.release.first_seen_ms,
+            baseline_ms=(self.before.start_ms, self.release.first_seen_ms),
+            release=self.release.value,
+            site=None if cause.site == NO_SITE else cause.site,
+            detail=cause.detail,
+            statement=cause.detail if _is_statement(cause, change) else "",
+            destinations=(DestinationShare(destination.detail, destination.share),) if destination else (),
+            host=host,
         )
 
     def _outlier(self, change: HandlerChange) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cache, cached_property, partial
 from typing import Final
@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.summary import CallSummary
@@ -28,9 +28,12 @@ from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
 from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
 from ingest.insights.releases.analysis.permutation_test import F64
+from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
+from ingest.insights.releases.analysis.significance import Mask
+from ingest.insights.releases.analysis.thresholds import MAX_HOOK_NS, WARM_UP_NS
 from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
-from ingest.insights.releases.analysis.upgrades import Upgrade
+from ingest.insights.releases.packages import Packages
 from ingest.profiles.call_types import (
     FAILURES,
     THREAD_STATES,
@@ -62,6 +65,7 @@ from ingest.querier.types import Selection
 
 #: The least CPU time that counts as an independent observation: a sample at the default rate.
 _MIN_STACK_NS: Final = 10e6
+_ONE_SIDED: Final = "{} were not compared, because the profiler of one side may not count them."
 
 
 class CallComparer:
@@ -74,6 +78,7 @@ class CallComparer:
         log: QueryLog,
         selections: Sequence[Selection],
         counted: Sequence[CountedCalls],
+        packages: Packages,
         by_method: bool = True,
     ) -> None:
         """``selections`` select the CPU time of both sides, and ``counted`` has their calls with all measures.
@@ -81,7 +86,7 @@ class CallComparer:
         Without ``by_method``, the methods and variants of a route are judged together.
         """
         assert selections[1].profile_type is not None
-        self._querier, self._calls, self._log = querier, calls, log
+        self._querier, self._calls, self._log, self._packages = querier, calls, log, packages
         self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
         # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
         differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
@@ -96,12 +101,11 @@ class CallComparer:
             for line in side.series
             if line.handler is not None and line.kind is not CallKind.ORDINARY
         }
+        self._measures, self._one_sided = self._comparable_measures()
         self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
 
-    def compare(
-        self, smallest_change: float, upgrades: Callable[[], Sequence[Upgrade]] = tuple, finds_causes: bool = True
-    ) -> CallComparison:
-        """Judge each route and task. ``upgrades`` is called only if a library grew."""
+    def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
+        """Judge each route and task."""
         left, right = self._sides
         proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
@@ -110,11 +114,13 @@ class CallComparer:
         proposal = self._with_killed_calls(self._with_runs(proposal))
         stacks = cache(self._stacks)
         read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
-        comparison = confirmed(
-            with_new_work(proposal, read, self.stack_ns, self._spread), read, self._states, self.stack_ns
-        )
+        proposal = with_new_work(proposal, read, self.stack_ns, self._spread)
+        comparison = without_overhead(proposal.comparison, self.overhead_ns)
+        notes = (_ONE_SIDED.format(measure.replace("_", " ").capitalize()) for measure in self._one_sided)
+        proposal = replace(proposal, comparison=replace(comparison, limits=(*comparison.limits, *notes)))
+        comparison = confirmed(proposal, read, self._states, self.stack_ns)
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
-        follow = partial(with_growth, read=stacks, upgrades=upgrades)
+        follow = partial(with_growth, read=stacks, upgrades=lambda: self._packages.upgrades)
         return with_causes(comparison, read, follow) if finds_causes else comparison
 
     def handler_cpu(self) -> HandlerCpu | None:
@@ -137,7 +143,7 @@ class CallComparer:
 
         The profiler takes fewer stacks in a steady service, so a baseline is often coarser than a young release.
         """
-        is_chosen = np.any([self._selecting(handler)[1] for handler in handlers], axis=0)
+        is_chosen = self._mask(handlers)
         stacks = self._stack_counts[:, :-1] @ is_chosen
         cpu_ns = (side.steps[Measure.CPU][:, is_chosen].sum() for side in self._sides)
         return [
@@ -150,6 +156,39 @@ class CallComparer:
         selections = (_with_function(sel, function) for sel in self._selections)
         stacks = compared_stacks(self._merged(selections), (side.calls.sum() for side in self._sides))
         return list(map(path_values, stacks))
+
+    def overhead_ns(self, *handlers: Handler) -> float:
+        """Return how much of a change in the CPU time per call of some handlers the profilers can explain."""
+        if not self._packages.profilers.differ:
+            return 0.0
+        columns, operations = np.flatnonzero(self._mask(handlers)), 0.0
+        for side in self._counted:  # also the operations that only one profiler counts
+            totals = [line.totals for line in side.series if self._column.get(line.handler, -1) in columns]
+            count = sum(total[measure].sum() for total in totals for measure in measures_of(MeasureKind.COUNT))
+            operations = max(operations, count / max(1.0, sum(total.calls.sum() for total in totals)))
+        is_script = CallKind.RUN in map(self._kinds.get, handlers)
+        return MAX_HOOK_NS * (1 + operations) + (WARM_UP_NS if is_script else 0.0)
+
+    def _comparable_measures(self) -> tuple[list[Measure], list[Measure]]:
+        """Return the measures that both sides have, and the counts that only one side is known to have."""
+        # Only a profiler that counts calls sends the other measures. It sends no profile of a type whose total is 0.
+        if any(side.source is not CallSource.PROFILE for side in self._counted):
+            return [Measure.CPU], []
+        left, right = (
+            {measure for line in side.series for measure, totals in line.totals.measures.items() if totals.any()}
+            for side in self._counted
+        )
+        unknown = {
+            measure
+            for measure in (left ^ right).intersection(measures_of(MeasureKind.COUNT, MeasureKind.WAIT))
+            if not self._packages.profilers.would_send(int(measure in left), measure)
+        }
+        unsent = {measure for measure in Measure if MEASURE_TABLE[measure].is_optional} - left - right
+        known = [measure for measure in Measure if measure not in unknown | unsent]
+        return known, [measure for measure in measures_of(MeasureKind.COUNT) if measure in unknown]
+
+    def _mask(self, handlers: Iterable[Handler]) -> Mask:
+        return np.array([self._selecting(handler)[1] for handler in handlers]).sum(axis=0) > 0
 
     @cached_property
     def _stack_counts(self) -> F64:
@@ -222,18 +261,11 @@ class CallComparer:
 
     def _totals(self, counted: CountedCalls) -> tuple[CallTotals, CallTotals]:
         """Sum all series by step and by instance, using only the steps that have call counts."""
-        # Only a profiler that counts calls sends the other measures. It sends no profile of a type whose total is 0.
-        has_all = all(side.source is CallSource.PROFILE for side in self._counted)
-        sent = [{measure for line in side.series for measure in line.totals.measures} for side in self._counted]
-        known = [
-            measure for measure in Measure if not MEASURE_TABLE[measure].is_optional or measure in sent[0] & sent[1]
-        ]
-        measures = known if has_all else [Measure.CPU]
         lines = [line for line in counted.series if line.handler in self._column]
         instances = [tuple(pair for pair in line.process if pair[0] in INSTANCE_LABELS) for line in lines]
         row_of = {instance: row for row, instance in enumerate(dict.fromkeys(instances))}
-        by_step = CallTotals.zeros((counted.steps, len(self._handlers)), measures)
-        by_instance = CallTotals.zeros((len(row_of), len(self._handlers)), measures)
+        by_step = CallTotals.zeros((counted.steps, len(self._handlers)), self._measures)
+        by_instance = CallTotals.zeros((len(row_of), len(self._handlers)), self._measures)
         for line, instance in zip(lines, instances, strict=True):
             column, covered = self._column[line.handler], line.totals.map(partial(np.multiply, line.covered))
             by_step.add((slice(None), column), covered)
@@ -266,7 +298,8 @@ class CallComparer:
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
         kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
-        return compared_stacks(*self._profiles(handler, kind))
+        stacks = compared_stacks(*self._profiles(handler, kind))
+        return [side.without_profiler() for side in stacks] if measure is Measure.CPU else stacks
 
     def _states(self, handler: Handler) -> Sequence[StateTimes]:
         return list(map(state_times, *self._profiles(handler, THREAD_STATES)))

@@ -24,6 +24,7 @@ from ingest.insights.releases.analysis.call_changes import CallComparison, Handl
 from ingest.insights.releases.call_comparer import CallComparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.notification import SMALLEST_CHANGE
+from ingest.insights.releases.packages import Packages
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
@@ -134,7 +135,8 @@ class CallCosts:
             matchers = (*sel.matchers, Matcher(label, "=", value))
             sides.append(replace(counted, series=series))
             selections.append(replace(sel, matchers=matchers, start_ms=start_ms, end_ms=end_ms))
-        comparer = CallComparer(self._querier, self._calls, log, selections, sides, by_method)
+        packages = Packages(self._querier, log, *selections)
+        comparer = CallComparer(self._querier, self._calls, log, selections, sides, packages, by_method)
         sides = sides if by_method else list(map(by_route, sides))
         changes, notes = _changes(sides, comparer.compare(SMALLEST_CHANGE, finds_causes=False))
         rows = tuple(replace(row, change=changes.get(Handler(*row.key))) for row in table.rows)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from typing import Final, Protocol
 
 import numpy as np
@@ -17,10 +17,10 @@ from ingest.insights.releases.analysis.call_changes import CallComparison
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.analysis.counted import with_calls
 from ingest.insights.releases.analysis.script_runs import run_ratio
-from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
+from ingest.insights.releases.crashes import with_crashes
 from ingest.insights.releases.function_comparer import FunctionComparer
-from ingest.insights.releases.packages import read_upgrades, with_upgrades
+from ingest.insights.releases.packages import Packages, with_upgrades
 from ingest.profiles.process_state import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
@@ -67,19 +67,21 @@ class PerCallComparer:
                 by_function = by_function if retried.value.verdict is ComparisonVerdict.UNSURE else retried
         if is_cpu_time and (ratio := self._run_ratio(by_function.value, sides, log)) is not None:
             by_function = self._functions.compare(sides[0], sides[1], smallest_change, run_ratio=ratio)
-        comparison, upgrades = log.value(by_function), read_upgrades(self._querier, log, left, right)
+        comparison, packages = log.value(by_function), Packages(self._querier, log, left, right)
         if is_cpu_time:
-            comparison = self._with_calls(comparison, sides, log, smallest_change, upgrades)
-        comparison = with_upgrades(self._querier, log, comparison, sides[1], upgrades)
+            comparison = self._with_calls(comparison, sides, log, smallest_change, packages)
+        comparison = with_upgrades(self._querier, log, comparison, sides[1], packages.upgrades)
+        comparison = with_crashes(self._querier, self._calls, log, comparison, left, right)
         return replace(log.result(comparison), profiles=by_function.profiles)
 
     def compare_calls(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[CallComparison]:
         """Return the same handlers as :meth:`compare`, without comparing functions. Both sides select CPU time."""
         log = QueryLog()
-        calls = self._call_comparer([self._narrowed(sel, log) for sel in (left, right)], log)
+        sides = [self._narrowed(sel, log) for sel in (left, right)]
+        calls = self._call_comparer(sides, log, Packages(self._querier, log, left, right))
         if isinstance(calls, str):
             return log.result(CallComparison(None, (), calls))
-        return log.result(calls.compare(smallest_change, cache(lambda: read_upgrades(self._querier, log, left, right))))
+        return log.result(calls.compare(smallest_change))
 
     def _with_calls(
         self,
@@ -87,12 +89,12 @@ class PerCallComparer:
         sides: Sequence[Selection],
         log: QueryLog,
         smallest_change: float,
-        upgrades: Sequence[Upgrade],
+        packages: Packages,
     ) -> Comparison:
         try:
-            if isinstance(calls := self._call_comparer(sides, log), str):
+            if isinstance(calls := self._call_comparer(sides, log, packages), str):
                 return replace(comparison, why_not_per_call=calls)
-            return with_calls(comparison, calls.compare(smallest_change, lambda: upgrades), calls, smallest_change)
+            return with_calls(comparison, calls.compare(smallest_change), calls, smallest_change)
         except QueryRejectedError as error:
             return replace(comparison, why_not_per_call=str(error))
 
@@ -117,12 +119,12 @@ class PerCallComparer:
             last_ms += int(log.value(self._querier.totals(later, 1, ())).step.max(initial=0))
         return replace(sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=last_ms)
 
-    def _call_comparer(self, sides: Sequence[Selection], log: QueryLog) -> CallComparer | str:
+    def _call_comparer(self, sides: Sequence[Selection], log: QueryLog, packages: Packages) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""
         counted = self._querier.both(*(partial(self._counted, sel, log) for sel in sides))
         if (without := next((side for side in counted if side.source is CallSource.NONE), None)) is not None:
             return without.problem
-        return CallComparer(self._querier, self._calls, log, sides, counted)
+        return CallComparer(self._querier, self._calls, log, sides, counted, packages)
 
     def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
         step_ms = step_length_ms(sel, STEPS, 1)

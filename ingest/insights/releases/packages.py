@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cache, cached_property
 from typing import Final
 
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison
+from ingest.insights.releases.analysis.profilers import Profilers
 from ingest.insights.releases.analysis.summary import further_causes
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of, upgrades_between
 from ingest.profiles.call_types import PACKAGES
@@ -27,10 +29,26 @@ _IGNORED_LABELS: Final = CALL_LABELS | {"process", "thread"}
 _BELOW_FIRST_CALL: Final = 1.5
 
 
+class Packages:
+    """What two selections imported, read on first use. The properties raise QueryRejectedError and UnavailableError."""
+
+    def __init__(self, querier: Querier, log: QueryLog, *selections: Selection) -> None:
+        self._side = cache(lambda side: _read_packages(querier, log, selections[side]))
+
+    @cached_property
+    def upgrades(self) -> tuple[Upgrade, ...]:
+        """The packages whose versions differ."""
+        return upgrades_between(self._side(0), self._side(1)) if self._side(0).node_self.any() else ()
+
+    @cached_property
+    def profilers(self) -> Profilers:
+        """The profilers of both sides."""
+        return Profilers.of(self._side(0), self._side(1))
+
+
 def read_upgrades(querier: Querier, log: QueryLog, left: Selection, right: Selection) -> tuple[Upgrade, ...]:
-    """Return the packages whose versions differ. Raises QueryRejectedError and UnavailableError."""
-    before = _read_packages(querier, log, left)
-    return upgrades_between(before, _read_packages(querier, log, right)) if before.node_self.any() else ()
+    """Return :attr:`Packages.upgrades`."""
+    return Packages(querier, log, left, right).upgrades
 
 
 def with_upgrades(

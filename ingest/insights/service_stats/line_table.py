@@ -28,11 +28,13 @@ from ingest.profiles.stacks.weighted_stacks import FunctionKey, WeightedStacks, 
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
+PROFILER: Final = CallSite("[profiler]", "", 0)
 #: The title and the explanation of each row that is not a line.
 NAMED_ROWS: Final = {
     NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
     NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
     OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
+    PROFILER: ("Profiler", "The time in the profiler's own hooks."),
     OTHER_LINES: ("Smaller lines", ""),
 }
 #: A row's change is notable if it is this fraction of the table's larger column.
@@ -189,7 +191,9 @@ class LineRow(NamedTuple):
     def by_caller(self) -> list[SiteGrowth]:
         """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
         site = self.shown.site
-        if site == OTHER_LINES or any(cost.line != site for cost in self.shown.costs):  # a sum, or a function's row
+        if site in (OTHER_LINES, PROFILER) or any(
+            cost.line != site for cost in self.shown.costs
+        ):  # a sum, or a function's row
             return []
         return split_by_caller(self.before.stacks, self.now.stacks)
 
@@ -289,7 +293,10 @@ def _lines(costs: Sequence[StackCost], own_only: bool) -> list[LineCosts]:
     def site_of(one: StackCost) -> CallSite:
         # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
         is_remainder = one.line == NO_SITE and not one.leaf.file and one.leaf.function.startswith("[")
-        return one.line if own_only and not is_remainder else one.leaf
+        site = one.line if own_only and not is_remainder else one.leaf
+        # A hook that blocks or awaits does so for the line that called it.
+        is_computing = one.kind is CostKind.CPU or one.reason in (WaitReason.CORE, WaitReason.GIL)
+        return PROFILER if (one.leaf if is_computing else site).is_in_profiler else site
 
     noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction
     real = (cost for cost in costs if not cost.kind.is_additive or abs(cost.value) > noise)

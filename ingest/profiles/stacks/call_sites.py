@@ -32,6 +32,14 @@ _DISPATCHER: Final = re.compile(
     r"|/asyncio/base_events\.py (?:\S+\.)?(?:run_forever|run_until_complete|_run_once)$"
     r"|/flask/app\.py (?:\S+\.)?wsgi_app$"
 )
+#: The function of a Python module's top-level code.
+MODULE: Final = "<module>"
+#: That, and the functions of importlib that lead to it. Their names do not say which module is meant.
+IMPORT_FUNCTIONS: Final = frozenset({
+    MODULE, "_find_and_load", "_find_and_load_unlocked", "_handle_fromlist", "_load_unlocked", "_gcd_import",
+    "_call_with_frames_removed", "_LoaderBasics.exec_module",
+})  # fmt: skip
+_IMPORT_ROOT: Final = re.compile(r".*/(?:(?:site|dist)-packages|python\d[\d.]*t?)/")
 
 
 class CallSite(NamedTuple):
@@ -46,6 +54,22 @@ class CallSite(NamedTuple):
         """The file's base name and the line, as in ``cart.py:88``. Empty if the file is unknown."""
         name = self.file.replace("\\", "/").rpartition("/")[2]
         return f"{name}:{self.line}" if name and self.line else name
+
+    @property
+    def module(self) -> str:
+        """The name of the Python module; with its packages only if it is installed."""
+        path = self.file.removeprefix("<frozen ").removesuffix(">").removesuffix(".py").removesuffix("/__init__")
+        return path[root.end() :].replace("/", ".") if (root := _IMPORT_ROOT.match(path)) else path.rpartition("/")[2]
+
+    @property
+    def name(self) -> str:
+        """The function or, for top-level code, the module, as in ``module yaml.reader``."""
+        return f"module {self.module}" if self.function == MODULE and self.file else self.function
+
+    @property
+    def is_in_profiler(self) -> bool:
+        """Whether this is the profiler's own code."""
+        return "/phlareweb/agent/" in self.file
 
 
 NO_SITE: Final = CallSite("", "", 0)

@@ -17,8 +17,8 @@ from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
 #: The part of a path that differs between environments.
 _INSTALLATION: Final = re.compile(r"^.*/(?:(?:site|dist)-packages|python\d[\d.]*t?|node_modules)/")
-#: Markers, statements, generated code and the import machinery explain nothing.
-_NO_FUNCTION_FILE: Final = re.compile(r"$|<(?!frozen (?!importlib))")
+#: Markers, statements, generated code, the import machinery and the profiler explain nothing.
+_NO_FUNCTION_FILE: Final = re.compile(r"$|<(?!frozen (?!importlib))|.*/phlareweb/agent/")
 _MAX_CALLERS: Final = 8
 
 #: A function's name, and its file relative to the installation.
@@ -91,6 +91,11 @@ class WeightedStacks:
         """Return the stacks whose innermost line of application code, or ``NO_SITE``, is wanted."""
         own, inverse = np.unique(self.index.own[self.leaves], return_inverse=True)
         mask = np.array(list(map(is_wanted, node_sites(self.index.symbols, own))), np.bool_)[inverse]
+        return WeightedStacks(self.index, self.leaves[mask], self.values[mask])
+
+    def without_profiler(self) -> WeightedStacks:
+        """Return the stacks that do not end in the profiler's own code."""
+        mask = np.array([not leaf.is_in_profiler for leaf in node_sites(self.index.symbols, self.leaves)], np.bool_)
         return WeightedStacks(self.index, self.leaves[mask], self.values[mask])
 
     def through(self, key: FunctionKey) -> WeightedStacks:

@@ -45,7 +45,8 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
     yesterday = run(300, replace(USUAL, work=(LOAD,)), "web-1")
     before = run(DAY_S, USUAL, "web-1") + run(DAY_S, USUAL, HOST)
     others, slow = run(today, USUAL, "web-1"), run(today, SLOW, HOST)
-    with in_process(tmp_path, START_MS + 1000 * (today + 300)) as deployment, processes.override(inbox=FixedInbox()):
+    traffic.run((today + 310, today + 340), [], version="1")
+    with in_process(tmp_path, START_MS + 1000 * (today + 600)) as deployment, processes.override(inbox=FixedInbox()):
         push(deployment, traffic.profiles)
 
         def page(path, start_s=today, **parameters):
@@ -95,4 +96,6 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         whole = {"baseline": "before", "from": START_MS + 1000 * DAY_S}
         for lines in (endpoint_lines(api("endpoints", **whole)), line_table_lines(api("lines", **whole))):
             assert re.search("no such calls in the time before. Start the range .* --from", list(lines)[1])
+        down = {"baseline": "before", "from": times["until"] + 1, "until": times["until"] + 300_000}
+        assert "this time range has no calls, but the time before has" in api("endpoints", **down)["baseline_warning"]
         assert api("lines")["outlier"]["value"] == HOST

@@ -17,6 +17,7 @@ Frame = tuple[str, str, int]
 _PACKAGES = "/venv/lib/python3.12/site-packages"
 _DISPATCH = ("_get_response", f"{_PACKAGES}/django/core/handlers/base.py", 197)
 _SERVER = (("<module>", "/venv/bin/gunicorn", 8), ("Timing.__call__", "/srv/middleware.py", 12), _DISPATCH)
+_FILES = {"importlib": "<frozen importlib._bootstrap>", "asyncio": "/usr/lib/python3.12/asyncio/streams.py"}
 _UPLOAD_S, _PERIOD_NS = 10, 10**7
 _DURATION = ("duration", "nanoseconds")
 _STACK_WEIGHTS = {"process_cpu": 1, "wall": 5}
@@ -56,7 +57,7 @@ class Work:
     def stack(self) -> tuple[Frame, ...]:
         own = (("view", "/srv/views.py", self.caller), (self.function, "/srv/views.py", self.line))
         below = (frame.split(":") for frame in (self.below or f"lib:{self.library}").split())
-        libraries = ((function, f"{_PACKAGES}/{package}.py", 1) for package, function in below)
+        libraries = ((function, _FILES.get(package, f"{_PACKAGES}/{package}.py"), 1) for package, function in below)
         return (*_SERVER, *own[not self.caller : 2 * bool(self.function)], *libraries)
 
 

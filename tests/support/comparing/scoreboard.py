@@ -184,7 +184,9 @@ class Score(NamedTuple):
 
 def scores(seeds: range) -> Iterator[Score]:
     """Yield the score of every scenario, with one head per seed."""
-    pairs = [(seeds[(seed + at) % len(seeds)], seed) for seed in seeds for at in range(BASELINES_PER_HEAD)]
+    pairs = [
+        (seeds[(seed + at) % len(seeds)], seed) for seed in seeds for at in range(min(len(seeds), BASELINES_PER_HEAD))
+    ]
     for name, (base, head) in {**HARMLESS, **REGRESSIONS}.items():
         alarms = sum(fails(releases(base, head, *pair)) for pair in pairs)
         yield Score(name, name in HARMLESS, alarms, len(pairs))

@@ -20,6 +20,7 @@ class Cause(NamedTuple):
     detail: str = ""  #: the library function that the line calls, its SQL statement, or the exception's class
     caller: CallSite | None = None  #: set if the line has several callers, and the growth comes from this one
     growth: Growth | None = None
+    share: float = 0.0  #: for a slower destination: its part of the added duration
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,11 +8,12 @@ from typing import Final
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange, UncomparedHandler
+from ingest.insights.releases.analysis.code_lines import IMPORT
 from ingest.insights.releases.analysis.comparison import FunctionCost
 from ingest.insights.releases.analysis.growth import Growth, library_name
 from ingest.insights.releases.analysis.upgrades import upgrade_lead
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from ingest.profiles.stacks.call_sites import MODULE, NO_SITE, CallSite
 from ingest.text.chat_text import Escape
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS, NS_PER_SECOND
@@ -37,7 +38,7 @@ def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str
         sentences.append(f"{'It' if sentences else subject} {now}{scope}{'' if one.is_new else f', was {was}'}{more}.")
     for measure, cause in _time_causes(one):
         lead = "Its most expensive code is" if one.is_new else _TIME_LEADS[measure]
-        called = cause.detail and f", which calls {escape(cause.detail)}"
+        called = _callee(cause.detail, escape)
         caller = f", when called from {_code(cause.caller, escape)}" if cause.caller else ""
         sentences.append(f"{lead} {_code(cause.site, escape)}{called}{caller}.")
     sentences += (_describe_growth(growth, measure, noun, escape) for measure, growth in _growths(one))
@@ -49,7 +50,7 @@ def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str
 def described_functions(change: HandlerChange) -> list[str]:
     """Return the functions that :func:`describe_handler` names as causes, in the same order."""
     sites = [cause.site for _, cause in _time_causes(change)] + [growth.origin.site for _, growth in _growths(change)]
-    return [_function_name(site) for site in sites if not _is_template(site)]
+    return [_function_name(site) for site in sites if not _is_template(site) and site.function != MODULE]
 
 
 def describe_cost(cost: FunctionCost, escape: Escape) -> str:
@@ -121,7 +122,9 @@ def _growths(change: HandlerChange) -> Iterator[tuple[Measure, Growth]]:
     has_upgrade = any(cause.growth and cause.growth.upgrade for cause in change.causes.values())
     for measure in measures_of(*MeasureKind):
         if (cause := change.causes.get(measure)) and (growth := cause.growth) and growth.origin.site not in named:
-            is_deeper = measure in lines and growth.deepest.site.function != cause.detail
+            deepest = growth.deepest.site
+            called = IMPORT + deepest.module if deepest.function == MODULE else deepest.function
+            is_deeper = measure in lines and called != cause.detail
             if growth.upgrade or (not has_upgrade and (cause.site == NO_SITE or is_deeper)):
                 named.add(growth.origin.site)
                 yield measure, growth
@@ -139,13 +142,18 @@ def _describe_growth(growth: Growth, measure: Measure, noun: str, escape: Escape
     return f"{upgrade_lead(growth.upgrade, escape)}{subject} adds {added} per {noun}{detail}."
 
 
+def _callee(detail: str, escape: Escape) -> str:
+    verb = "imports" if detail.startswith(IMPORT) else "calls"
+    return detail and f", which {verb} {escape(detail.removeprefix(IMPORT))}"
+
+
 def _library_function(site: CallSite, escape: Escape) -> str:
-    return escape(f"{_short_name(site)} ({library_name(site)})")
+    return escape(site.name if site.function == MODULE else f"{_short_name(site)} ({library_name(site)})")
 
 
 def _short_name(site: CallSite) -> str:
     """Return a library function without the functions that it is nested in, of which factories have many."""
-    return site.function.rpartition(".<locals>.")[2]
+    return site.name.rpartition(".<locals>.")[2]
 
 
 def _is_template(site: CallSite) -> bool:
@@ -155,7 +163,7 @@ def _is_template(site: CallSite) -> bool:
 
 def _function_name(site: CallSite) -> str:
     """Return a line's function. A comprehension or lambda counts as the function around it."""
-    return site.function.partition(".<locals>.<")[0]
+    return site.name.partition(".<locals>.<")[0]
 
 
 def _code(site: CallSite, escape: Escape) -> str:

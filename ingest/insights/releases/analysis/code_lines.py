@@ -13,15 +13,15 @@ import numpy as np
 from ingest.insights.releases.analysis.call_changes import Cause
 from ingest.insights.releases.analysis.growth import paired_lines
 from ingest.insights.releases.analysis.thresholds import MIN_LINE_FRACTION
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, node_sites, own_packages
+from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, MODULE, NO_SITE, CallSite, node_sites, own_packages
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
 
 #: The files of leaves that are an SQL statement or the destination of an outgoing call.
 _OPERATION_FILES: Final = ("<sql>", "<outgoing>")
 _COLLECTION: Final = "[garbage collection]"
-#: The functions of importlib that an import statement calls.
-_IMPORT: Final = ("_find_and_load", "_handle_fromlist")
+#: Begins ``CodePath.called`` and ``Cause.detail`` for an import statement. The module follows, if its code ran.
+IMPORT: Final = "import "
 
 
 class CodePath(NamedTuple):
@@ -52,14 +52,23 @@ def path_values(stacks: WeightedStacks) -> PathValues:
     leaves = np.where(is_collection, symbols.node_parent[sampled], sampled)
     own = stacks.index.own[leaves]
     called = np.where((own > 0) & (own != leaves), leaves, 0)
+    is_module = np.array([site.function == MODULE for site in node_sites(symbols, np.arange(symbols.node_count))])
+    imported = np.zeros_like(called)  # the outermost module below ``called``
     while (is_deeper := (called > 0) & (symbols.node_parent[called] != own)).any():
+        imported = np.where(is_module[called], called, imported)
         called[is_deeper] = symbols.node_parent[called[is_deeper]]
     values: dict[CodePath, float] = defaultdict(float)
-    owns, callees, ends = (node_sites(symbols, nodes) for nodes in (own, called, leaves))
-    paths = map(CodePath, owns, (one.function for one in callees), ends, is_collection)
+    owns, callees, modules, ends = (node_sites(symbols, nodes) for nodes in (own, called, imported, leaves))
+    paths = map(CodePath, owns, map(_callee_name, callees, modules), ends, is_collection)
     for path, value in zip(paths, stacks.values.tolist(), strict=True):
         values[path] += value
     return dict(values)
+
+
+def _callee_name(callee: CallSite, imported: CallSite) -> str:
+    if callee.function in IMPORT_FUNCTIONS:
+        return IMPORT + (callee if callee.function == MODULE else imported).module
+    return "" if callee.is_in_profiler else callee.function
 
 
 def grown_line(before: PathValues, after: PathValues, least_factor: float = 1.0) -> CallSite | None:
@@ -89,7 +98,7 @@ def without_imports(values: PathValues) -> PathValues:
     return {
         path: value
         for path, value in values.items()
-        if not (path.own.function == "<module>" and path.called in _IMPORT)
+        if not (path.own.function == MODULE and path.called.startswith(IMPORT))
     }
 
 
@@ -100,6 +109,7 @@ def cause_at(site: CallSite, values: PathValues) -> Cause:
         if path.own == site:
             # A template's engine, a marker of the profiler and a decorator's inner function explain nothing.
             is_call = site.file.endswith(".py") and not path.called.startswith("[") and "<locals>" not in path.called
+            is_call &= path.called != IMPORT
             details[path.leaf.function if path.leaf.file in _OPERATION_FILES else path.called * is_call] += value
     detail = max(details, key=details.__getitem__)
     return Cause(site, detail if 2 * details[detail] >= sum(details.values()) else "")

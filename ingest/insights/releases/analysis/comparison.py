@@ -91,6 +91,7 @@ class FunctionChange:
     within: CallerShares | None = None  #: set for a cause whose overall shares are distorted by load
     is_relocated: bool = False  #: it is new or gone, and the other side does similar work in the same place
     cost: FunctionCost | None = None  #: set for the main causes if calls are counted
+    module: str = ""  #: for a cause that all imports share: the module that changed most, if calls are counted
 
     @property
     def points(self) -> float:
@@ -101,6 +102,15 @@ class FunctionChange:
     def code_points(self) -> float:
         """The difference in percentage points, after removing the part that is due to a change of load."""
         return self.points - self.load_points
+
+
+@dataclass(frozen=True, slots=True)
+class Crashes:
+    """The deaths or failed runs of a side."""
+
+    count: int
+    cause: str  #: of the latest: the class of an exception, or how the process ended
+    position: str  #: its file and line; empty if unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +127,7 @@ class Comparison:
     handlers: tuple[HandlerChange, ...] | None = None
     why_not_per_call: str = ""
     memory: MemoryChange | None = None  #: set if the memory in use of a process changed, which decides the verdict
+    crashes: Crashes | None = None  #: set if the right side only crashed, which decides the verdict
     not_compared: tuple[UncomparedHandler, ...] = ()
     limits: tuple[str, ...] = ()  #: see :attr:`CallComparison.limits`
     scripts: tuple[ScriptCosts, ...] = ()

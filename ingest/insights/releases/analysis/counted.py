@@ -15,7 +15,7 @@ import numpy as np
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison
-from ingest.insights.releases.analysis.code_lines import PathValues, grown_line
+from ingest.insights.releases.analysis.code_lines import IMPORT, PathValues, cause_at, grown_line
 from ingest.insights.releases.analysis.comparison import (
     ChangeKind,
     Comparison,
@@ -25,12 +25,17 @@ from ingest.insights.releases.analysis.comparison import (
     verdict_of,
 )
 from ingest.insights.releases.analysis.permutation_test import F64
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     EVERYWHERE_FRACTION,
+    MAJORITY,
     MIN_COMMON_CHANGE,
+    MIN_COVERAGE,
+    MIN_HANDLERS,
     MIN_REMAINING_IN_HANDLERS,
 )
 from ingest.profiles.calls import Handler
+from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
 _MAX_CHECKED: Final = 3
@@ -57,6 +62,12 @@ class FunctionSource(Protocol):
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the stacks that contain a function."""
 
+    def stack_ns(self, *handlers: Handler) -> Sequence[float]:
+        """Return the CPU time that one stack stands for, on both sides."""
+
+    def overhead_ns(self, *handlers: Handler) -> float:
+        """Return the change in CPU time per call that the profilers can explain."""
+
 
 def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource, smallest_change: float) -> Comparison:
     """Add the verdicts on routes and tasks to a comparison of functions, and derive the overall verdict."""
@@ -78,6 +89,11 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
     if cpu is not None and calls.changes is not None:
         checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
         causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
+    if cpu is not None:
+        causes = [
+            one for one in causes if np.sign(one.code_points) in cpu_signs or not _has_moved(one, found, cpu, source)
+        ]
+    causes = [_with_module(cause, source) if cause.function in IMPORT_FUNCTIONS else cause for cause in causes]
     code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
     others = [
         replace(one, is_cause=False, within=None, load_points=one.load_points if code_signs else one.points)
@@ -100,10 +116,43 @@ def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
     return not (one.is_relocated or is_contradicted)
 
 
+def _has_moved(change: FunctionChange, comparison: Comparison, cpu: HandlerCpu, source: FunctionSource) -> bool:
+    """Return whether a function only took over other work, or gave its own away. No handler's cost changed with it.
+
+    Unchanged totals alone do not prove that, because a faster machine can hide added work.
+    """
+    sign, cost = np.sign(change.code_points), change.cost
+    opposite = [other for other in comparison.findings if other.is_certain and sign * other.code_points < 0]
+    of_causes = sum(abs(other.code_points) for other in opposite if other.is_cause)
+    offset = max([of_causes, *(abs(other.code_points) for other in opposite)]) / abs(change.code_points)
+    # Shifts between existing functions always offset each other, so only a new or removed one proves a move.
+    is_replacement = offset >= MIN_COVERAGE and change.change in (ChangeKind.NEW, ChangeKind.GONE)
+    scripts = comparison.scripts
+    if sum(script.right.total(Measure.CPU) for script in scripts) >= MAJORITY * comparison.right.total:
+        means = [(script.left.mean(Measure.CPU), script.right.mean(Measure.CPU)) for script in scripts]
+        before_ns, after_ns = np.average(means, axis=0, weights=[script.right.calls for script in scripts])
+        own_ns = abs(change.right_share * after_ns - change.left_share * before_ns)
+        overhead_ns = source.overhead_ns(*(script.handler for script in scripts))
+        # One or two runs may be benchmarks that last a fixed time, whatever their work costs.
+        is_total_telling = comparison.handlers is not None
+    elif cost is not None:
+        weights = cpu.calls[1] * [handler in cost.handlers for handler in cpu.handlers]
+        before_ns, after_ns = np.average(cpu.mean_ns, axis=1, weights=weights)
+        own_ns, overhead_ns = abs(cost.right_ns - cost.left_ns), 0.0
+        smaller_rest_ns, larger_rest_ns = sorted((before_ns - cost.left_ns, after_ns - cost.right_ns))
+        is_total_telling = larger_rest_ns > (1 + MIN_COMMON_CHANGE) * smaller_rest_ns
+    else:
+        return False  # background work
+    is_level = sign * (after_ns - before_ns) < max(MAJORITY * own_ns, overhead_ns)
+    return bool(is_replacement or (is_level and (is_total_telling or offset >= MAJORITY)))
+
+
 def _by_handler(
     one: FunctionChange, cpu: HandlerCpu, source: FunctionSource, cpu_signs: Collection[int], smallest_change: float
 ) -> FunctionChange | None:
-    """Add a function's cost per call to its change. Return None if the mix of handlers explains the change."""
+    """Add a function's cost per call to its change. Return None if the mix of handlers, sampling or
+    the profiler explains the change.
+    """
     own_ns, sign = source.function_cpu(one.function), int(np.sign(one.code_points))
     if 2 * own_ns[:, -1].sum() > own_ns.sum():
         return one  # background work, on which calls have no bearing
@@ -127,7 +176,22 @@ def _by_handler(
     handlers_added_ns = np.average((cpu.mean_ns[1] - cpu.mean_ns[0])[is_run], weights=calls[is_run])
     if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
         return None
-    is_everywhere = is_run.sum() >= 3 and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
-    was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
     handlers = tuple(compress(cpu.handlers, is_run))
+    # The test over time takes a function that a few stacks have all missed for one that was steadily absent.
+    stacks = np.array([side[:, :-1] @ is_run for side in (own_ns, cpu.cpu_ns)]) / source.stack_ns(*handlers)
+    left, right = (Observed.of_hits([hits], trials) for hits, trials in stacks.T)
+    is_chance = sign not in cpu_signs and not significant_signs(left, right, 0.0)[0]
+    if is_chance or abs(after - before) <= source.overhead_ns(*handlers):
+        return None
+    is_everywhere = is_run.sum() >= MIN_HANDLERS and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
+    was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
     return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))
+
+
+def _with_module(change: FunctionChange, source: FunctionSource) -> FunctionChange:
+    """Add the module that changed most to a function that all imports share."""
+    smaller, larger = source.function_stacks(change.function)[:: int(np.sign(change.code_points))]
+    if (site := grown_line(smaller, larger)) is None:
+        return change
+    detail = cause_at(site, larger).detail
+    return replace(change, module=detail.removeprefix(IMPORT) if detail.startswith(IMPORT) else site.module)

@@ -26,7 +26,8 @@ def slower_destination(added_ns: float, calls: Sequence[PathValues], times: Sequ
         return None
     key = max(growth, key=growth.__getitem__)
     path = max((path for path in times[1] if (path.own.function, path.leaf.function) == key), key=times[1].__getitem__)
-    return Cause(path.own, path.leaf.function)
+    own_ns = sum(ns for (_, destination), ns in growth.items() if destination == path.leaf.function)
+    return Cause(path.own, path.leaf.function, share=min(1.0, own_ns / added_ns))
 
 
 def _by_caller(values: PathValues) -> dict[tuple[str, str], float]:

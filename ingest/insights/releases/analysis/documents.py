@@ -39,6 +39,7 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
         "right": asdict(found.right),
         "findings": [function_document(one) for one in found.findings],
         "memory": found.memory and _memory_document(found.memory),
+        "crashes": found.crashes and asdict(found.crashes),
         "upgrades": [
             {**_upgrade_document(upgrade), "is_cause": upgrade in blamed_upgrades(found)} for upgrade in found.upgrades
         ],
@@ -48,7 +49,7 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
 
 def function_document(one: FunctionChange) -> dict[str, Any]:
     """Return a function's change as a JSON object."""
-    fields = {name: value for name, value in asdict(one).items() if name not in ("is_relocated", "cost")}
+    fields = {name: value for name, value in asdict(one).items() if name not in ("is_relocated", "cost", "module")}
     return fields | {"points": one.points}
 
 

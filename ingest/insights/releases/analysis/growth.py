@@ -6,6 +6,7 @@ recursion and a library's restructuring.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import product
@@ -23,11 +24,13 @@ from ingest.insights.releases.analysis.thresholds import (
 )
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of
 from ingest.profiles.libraries import language_and_name, library_of
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from ingest.profiles.stacks.call_sites import MODULE, NO_SITE, CallSite
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks, caller_totals, function_key, function_totals
 
 #: Only the largest lines of a function are paired, because the effort is quadratic.
 _MAX_PAIRED: Final = 40
+#: Every asynchronous wait ends in these files, whatever it is for.
+_WAIT_PRIMITIVE: Final = re.compile(r"/python\d[\d.]*t?/(?:asyncio/|selectors\.py)|-packages/(?:anyio|trio)/")
 
 
 class SiteGrowth(NamedTuple):
@@ -84,6 +87,8 @@ class GrowthPath(NamedTuple):
         """
         if not self.functions:
             return None
+        if not is_work and (path := self._above_primitives) != self:
+            return path.explained(upgrades, is_own_call, is_work)
         new_at = next((at for at, function in enumerate(self.functions) if function.is_new), None)
         for suspect in self._suspects(new_at, is_own_call, is_work):
             if upgrade := upgrade_of(suspect.site.file, upgrades):
@@ -91,6 +96,15 @@ class GrowthPath(NamedTuple):
         if not is_own_call:
             return self._growth(self._steepest if new_at is None else self.functions[new_at], None)
         return self._growth(self.functions[new_at or -1], None)
+
+    @property
+    def _above_primitives(self) -> GrowthPath:
+        """The path up to the last function that says what it waits for, or else only its first function."""
+        named = [at for at, function in enumerate(self.functions) if not _WAIT_PRIMITIVE.search(function.site.file)]
+        is_named = self.innermost and not _WAIT_PRIMITIVE.search(self.innermost.site.file)
+        return (
+            self if is_named else self._replace(functions=self.functions[: max(named, default=0) + 1], innermost=None)
+        )
 
     def _growth(self, origin: SiteGrowth, upgrade: Upgrade | None) -> Growth:
         last = self.functions[-1]
@@ -140,7 +154,7 @@ def _majorities(before: Sequence[WeightedStacks], after: Sequence[WeightedStacks
 
 def library_name(site: CallSite) -> str:
     """Return the library of a function, or the file of a module's code, whose name alone says nothing."""
-    if site.function == "<module>":
+    if site.function == MODULE:
         return "/".join(site.file.split("/")[-2:]).removeprefix("site-packages/")
     library = library_of(site.function, site.file)
     return library and language_and_name(library)[1]

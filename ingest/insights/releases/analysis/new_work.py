@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -23,10 +23,7 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_NEW_WORK_FRACTION,
     MIN_STEPS,
 )
-from ingest.profiles.stacks.call_sites import NO_SITE
-
-#: A module's code runs once per process. :class:`WorkSpread` cannot show that: most stacks have a root of this name.
-_MODULE: Final = "<module>"
+from ingest.profiles.stacks.call_sites import MODULE, NO_SITE
 
 
 class WorkSpread(NamedTuple):
@@ -74,7 +71,8 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack
 def _by_function(values: PathValues) -> dict[str, float]:
     found: dict[str, float] = defaultdict(float)
     for path, value in values.items():
-        # Garbage collection runs wherever an object is allocated, and takes many samples in a row.
-        if not path.is_collection and path.own.function != _MODULE:
+        # Garbage collection runs wherever an object is allocated, and takes many samples in a row. A module's code runs
+        # once per process, which `WorkSpread` cannot show: most stacks have a root of that name.
+        if not path.is_collection and path.own.function != MODULE:
             found[path.own.function] += value
     return found

@@ -25,12 +25,12 @@ from ingest.insights.releases.analysis.thresholds import (
     MAX_MACHINE_FACTOR,
     MIN_CALLS,
     MIN_CHANGE,
+    MIN_CPU_CHANGE,
     MIN_CPU_MATERIALITY,
     MIN_HANDLERS,
     MIN_NEW_CPU_NS,
     MIN_NEW_POINTS,
     MIN_NEW_QUERIES,
-    MIN_NOTED_COMMON_CHANGE,
 )
 from ingest.profiles.calls import LABEL_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
@@ -110,8 +110,8 @@ def propose_changes(
     reported = {one.handler for one in changes if Measure.CPU in one.sizes}
     common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
     limits = {
-        _COMMON_RISE.format(100 * common): common >= MIN_NOTED_COMMON_CHANGE and WHOLE_SERVICE not in reported,
-        _COMMON_FALL.format(-100 * common): common <= -MIN_NOTED_COMMON_CHANGE,
+        _COMMON_RISE.format(100 * common): common >= MIN_CPU_CHANGE and WHOLE_SERVICE not in reported,
+        _COMMON_FALL.format(-100 * common): common <= -MIN_CPU_CHANGE,
         _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
         _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
     }

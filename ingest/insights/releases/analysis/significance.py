@@ -157,7 +157,7 @@ def _lasts(left: Ratios, right: Ratios) -> Mask:
     # Comparisons with NaN are false, so a period without data contradicts nothing.
     left_lacks = (after - left.merged(LASTING_PERIODS).each) * difference < least
     right_lacks = (right.merged(LASTING_PERIODS).each - before) * difference < least
-    higher_lacks = np.where(has_grown, right_lacks, left_lacks)
+    higher_lacks = np.where(has_grown, right_lacks.any(axis=0), left_lacks.any(axis=0))
     lower_reaches = np.where(has_grown, (left.each >= after).any(axis=0), (right.each >= before).any(axis=0))
-    is_temporary: Mask = right_lacks[-1] | higher_lacks[-1] | (higher_lacks.any(axis=0) & lower_reaches)
+    is_temporary: Mask = right_lacks[-1] | (left_lacks[-1] & ~has_grown) | (higher_lacks & lower_reaches)
     return ~is_temporary

@@ -25,6 +25,7 @@ from ingest.insights.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_lead
 from ingest.profiles.calls import WHOLE_SERVICE
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, MODULE
 from ingest.text.chat_text import Escape
 from ingest.text.units import counted
 
@@ -63,6 +64,10 @@ def summary_lines(
     """
     resource = _RESOURCES.get(profile_type.sample_type) or escape(profile_type.sample_type)
     lead = upgrade_lead(comparison.function_upgrade, escape)
+    if (crashes := comparison.crashes) is not None:
+        source = f", from {escape(crashes.position)}" if crashes.position else ""
+        times = "once" if crashes.count == 1 else f"{crashes.count} times"
+        return [f"The release crashed {times} and completed none of its work: {escape(crashes.cause)}{source}."]
     if (memory := comparison.memory) is not None:
         process, function = (text and escape(text) for text in (memory.process, memory.function))
         return [memory_sentence(replace(memory, process=process, function=function), lead)]
@@ -124,7 +129,7 @@ def functions_named(comparison: Comparison) -> list[str]:
     """Return the functions that :func:`sentence` mentions, in the same order."""
     if comparison.memory is not None:
         return [comparison.memory.function] if comparison.memory.function else []
-    if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
+    if comparison.crashes or comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
         return []
     if comparison.verdict is ComparisonVerdict.LOAD:
         return [_most_shifted(comparison).function]
@@ -136,6 +141,8 @@ def functions_named(comparison: Comparison) -> list[str]:
         old, new = comparison.moved[0]
         return [new, old]
     first = (causes or list(comparison.findings))[0]
+    if first.function in IMPORT_FUNCTIONS:
+        return of_lines
     return [*of_lines, first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
 
 
@@ -156,12 +163,15 @@ def _describe_causes(causes: Sequence[FunctionChange], resource: str, escape: Es
 
 
 def _describe(one: FunctionChange, resource: str, escape: Escape) -> str:
-    function = escape(one.function)
-    if one.within is not None:
+    function, is_import = escape(one.function), one.function in IMPORT_FUNCTIONS
+    if is_import:  # functions are summed by name, so this is the code of all modules
+        function = "The top-level code of modules" if one.function == MODULE else "Importing"
+    elif one.within is not None:
         shares = f"from {_percent(one.within.left_share)} to {_percent(one.within.right_share)}"
         return f"{function} {one.change} {shares} of {resource} in {escape(one.within.caller)}"
     before, after = _percent(one.left_share), _percent(one.right_share)
-    called = f", called from {escape(one.callers[0])}" if one.callers else ""
+    called = f", called from {escape(one.callers[0])}" if one.callers and not is_import else ""
+    called += f", most in the module {escape(one.module)}" if one.module else ""
     match one.change:
         case ChangeKind.NEW:
             return f"{function} is new: {after} of {resource}{called}"

@@ -16,6 +16,8 @@ from ingest.profiles.stacks.call_sites import CallSite, node_sites
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.text.chat_text import Escape
 
+#: The name under which the profiler lists itself, see :mod:`.profilers`.
+PROFILER: Final = "[profiler]"
 #: The maximum number of upgrades in one sentence, and of the versions of one package on one side.
 _MAX_LISTED: Final = 10
 _MAX_VERSIONS: Final = 3
@@ -42,10 +44,10 @@ class Upgrade(NamedTuple):
 
 def upgrades_between(left: StackProfile, right: StackProfile) -> tuple[Upgrade, ...]:
     """Compare two profiles of the type ``PACKAGES``. A package that only one side imported is left out."""
-    before, after = _by_package(left), _by_package(right)
+    before, after = frames_by_package(left), frames_by_package(right)
     all_paths = {frame.file for frames in after.values() for frame in frames}
     upgrades = []
-    for package in sorted(before.keys() & after.keys()):
+    for package in sorted((before.keys() & after.keys()) - {PROFILER}):
         old, new = ({frame.function.partition(" ")[2] for frame in side[package]} for side in (before, after))
         if old != new:  # a range that includes a deployment has both versions
             paths = sorted({frame.file for frame in after[package]} - {""})
@@ -73,7 +75,8 @@ def describe_upgrades(upgrades: Sequence[Upgrade], escape: Escape = str) -> str:
     return titles and f"Changed versions: {titles}{more}."
 
 
-def _by_package(profile: StackProfile) -> dict[str, list[CallSite]]:
+def frames_by_package(profile: StackProfile) -> dict[str, list[CallSite]]:
+    """Group the frames of a profile of the type ``PACKAGES`` by distribution."""
     frames: dict[str, list[CallSite]] = defaultdict(list)
     for frame in node_sites(profile.symbols, np.flatnonzero(profile.node_self)):
         frames[frame.function.partition(" ")[0]].append(frame)

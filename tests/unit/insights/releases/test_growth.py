@@ -138,11 +138,10 @@ def test_without_calls_a_function_is_blamed_on_the_upgrade_of_its_package() -> N
 @pytest.mark.parametrize(
     ("file", "expected"),
     [
-        ("/app/trust.py", "The CPU time grew most in <module> (trust.py:2)."),
+        ("/app/trust.py", "The CPU time grew most in module trust (trust.py:2)."),
         (
             "/env/site-packages/tls/trust.py",
-            "The CPU time grew most in <module> (job.py:2), which calls _find_and_load. "
-            "<module> (tls/trust.py) adds 60 ms of CPU per run.",
+            "The CPU time grew most in module job (job.py:2), which imports tls.trust.",
         ),
     ],
 )
@@ -163,3 +162,20 @@ def test_a_slower_import_of_a_short_script_is_told_from_one_that_moved(file: str
             samples.update({(stack, labels): ms * 10**6 for stack, ms in costs_ms[version].items()})
 
     assert compared(*scripts.values())["sentence"] == f"job.py takes 90 ms of CPU per run, was 30. {expected}"
+
+
+def test_an_import_is_named_by_its_module() -> None:
+    load = "importlib:_find_and_load importlib:_call_with_frames_removed"
+    importing = Work("quote", 9, 40, below=f"{load} client/__init__:<module> {load} client/trust:<module>")
+
+    sentence = verdict([SEND], [SEND, importing])["sentence"]
+
+    assert "quote (views.py:9), which imports client. module client.trust adds " in sentence
+
+
+def test_a_wait_is_named_by_the_library_above_asyncio() -> None:
+    wait = replace(RECEIVE, below="client:get client:receive asyncio:readline asyncio:_wait_for_data")
+
+    result = verdict([SEND, wait], [SEND, replace(wait, wait_ms=200)])
+
+    assert result["handlers"][0]["cause"]["deepest"]["function"] == "receive"

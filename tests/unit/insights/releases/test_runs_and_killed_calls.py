@@ -7,13 +7,14 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.comparison_formats import Limit, as_markdown, as_text
+from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
+from ingest.profiles.process_state import DEATHS
 from ingest.querier.types import Selection
 from tests.support.findings.simulated_process import SERVER, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -139,3 +140,40 @@ def test_two_killed_calls_fail_the_gate(finished: int) -> None:
 @pytest.mark.parametrize(("base_hung", "ending"), [(0, "signal SIGTERM"), (1, "signal SIGKILL")])
 def test_a_shutdown_and_deaths_that_are_not_new_pass(base_hung: int, ending: str) -> None:
     assert not GATE.exceeded(compared(serving("1", 35, ending, base_hung), serving("2", 29, ending)))
+
+
+def crashing(version: str) -> SimulatedProcess:
+    """Migrate the database, and then die three times at boot."""
+    process = release(version).run(-900, 1, 0.5)
+    stack = ("<module>", "/app/shop.py", 1), ("ImportError", "", 0), ("exit status 3", "", 0)
+    for at in (-800, -790, -780):
+        process.send(DEATHS, at, stack, 1)
+    return process
+
+
+def test_a_release_that_only_crashed_fails_every_gate() -> None:
+    result = compared(serving("1", 31, "", hung=0), crashing("2"))
+    assert result["lines"] == [
+        "The release crashed 3 times and completed none of its work: ImportError, from shop.py:1."
+    ]
+    assert as_markdown(result, Limit("+", 100)).startswith("❌")
+    assert 'failures="1"' in as_junit(result, GATE)
+
+
+def test_a_release_that_serves_after_its_crashes_is_compared() -> None:
+    (head := crashing("2")).serve(-700, -600, steady(-700, -640))
+    assert compared(serving("1", 31, "", hung=0), head)["verdict"] == "equal"
+
+
+def test_a_script_whose_only_run_crashed_fails() -> None:
+    result = compared(runs("1", [1, 1]), release("2").run(-900, 1, 0.5, "KeyError"))
+    assert GATE.exceeded(result) == [{"count": 1, "cause": "KeyError", "position": "job.py:7"}]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("moved", [1, 3])
+@pytest.mark.parametrize("added", [0, 5])
+def test_a_new_function_counts_only_if_it_adds_work(count: int, moved: float, added: float) -> None:
+    base = {"parse": 4, "check": 5, "write": 3, "log": 2}
+    head = base | {"check": 5 - moved, "resolve": moved + added}
+    assert bool(GATE.exceeded(compared(computing("1", base, count), computing("2", head, count)))) is bool(added)

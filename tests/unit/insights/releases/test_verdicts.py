@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -166,6 +167,9 @@ def test_each_worse_route_has_a_finding_that_opens_its_line() -> None:
         ["GET", "/srv/views.py:91", "failed"],
         ["POST", "/srv/views.py:13", None],
     ]
+    [failing], [querying] = (msgspec.json.decode(msgspec.json.encode(finding.evidence)) for finding in one.findings)
+    assert [failing[name] for name in ("measure", "before", "detail", "release")] == ["failures", 0, "KeyError", "2"]
+    assert [querying[name] for name in ("measure", "before", "after")] == ["queries", 1, 41]
 
 
 def test_a_release_that_follows_a_run_of_one_minute_is_waiting() -> None:

@@ -1,0 +1,67 @@
+"""Keeps a change of the profiler from counting as a change of the program.
+
+The profiler lists itself among the packages, with its version and options: ``[profiler] 0.11.0 (outgoing, sql)``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from ingest.insights.calls.measures import MEASURE_TABLE, Measure
+from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
+from ingest.insights.releases.analysis.upgrades import PROFILER, frames_by_package
+from ingest.profiles.calls import Handler
+from ingest.profiles.stacks.columns import StackProfile
+
+#: Version 0.10 lists packages, but not itself. Earlier versions and other profilers list nothing.
+_UNLISTED: Final = frozenset({"0.10"})
+_REASON: Final = "the CPU time changed, but no more than another version or option of the profiler can cause"
+
+
+class Profilers(NamedTuple):
+    """The descriptions of the profilers of each side."""
+
+    left: frozenset[str]
+    right: frozenset[str]
+
+    @classmethod
+    def of(cls, *packages: StackProfile) -> Profilers:
+        """Read the profiles of the type ``PACKAGES`` of both sides."""
+        sides = (
+            frozenset(frame.function for frame in listed[PROFILER]) or _UNLISTED if listed else frozenset[str]()
+            for listed in map(frames_by_package, packages)
+        )
+        return cls(*sides)
+
+    @property
+    def differ(self) -> bool:
+        """Whether the sides have other versions or options."""
+        return self.left != self.right
+
+    def would_send(self, side: int, measure: Measure) -> bool:
+        """Return whether the absence of a measure from a side means 0, given that the other side has it."""
+        match MEASURE_TABLE[measure].counted_by or measure:
+            case Measure.OUTGOING_CALLS:
+                return bool(self[side]) and all("outgoing" in description for description in self[side])
+            case Measure.QUERIES:  # before 0.10, most drivers were counted only below an ORM
+                return bool(self[side]) or not self.differ
+        return True
+
+
+def without_overhead(comparison: CallComparison, overhead_ns: Callable[[Handler], float]) -> CallComparison:
+    """Drop the changes in CPU time that different profilers can explain. Exact counts and failures still count."""
+    if not comparison.changes:
+        return comparison
+    changes: list[HandlerChange] = []
+    skipped: list[UncomparedHandler] = []
+    for change in comparison.changes:
+        added_ns = change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)
+        if change.is_new or Measure.CPU not in change.sizes or abs(added_ns) > overhead_ns(change.handler):
+            changes.append(change)
+        elif sizes := {measure: size for measure, size in change.sizes.items() if measure is not Measure.CPU}:
+            changes.append(replace(change, sizes=sizes, causes={}))
+        else:
+            skipped.append(UncomparedHandler(change.handler, _REASON))
+    return replace(comparison, changes=tuple(changes), not_compared=(*skipped, *comparison.not_compared))

@@ -1,0 +1,50 @@
+"""Recognizes a release that only crashed. It has no calls to compare, and must not pass for that reason."""
+
+from __future__ import annotations
+
+from ingest.insights.calls.kinds import CallKind
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.reader import CallReader
+from ingest.insights.process_state.deaths import read_deaths, read_last_stack
+from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.process_state.runs import read_failure_stack, read_runs
+from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, Crashes
+from ingest.querier.query_log import QueryLog
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryRejectedError, Selection
+
+
+def with_crashes(
+    querier: Querier, calls: CallReader, log: QueryLog, comparison: Comparison, left: Selection, right: Selection
+) -> Comparison:
+    """Replace the verdict if the right side crashed and completed no call. Raises UnavailableError."""
+    if any(change.signs.get(Measure.FAILURES) == 1 for change in comparison.handlers or ()):
+        return comparison  # the failing routes say more
+
+    def successful_kinds(sel: Selection) -> set[CallKind]:
+        summaries = log.value(calls.summaries(sel, [Measure.FAILURES], by_handler=True))
+        return {group.kind for (group, _), total in summaries.items() if total.calls > total.total(Measure.FAILURES)}
+
+    try:
+        if (crashes := _read_crashes(ProcessStateReader(querier, log.value), right)) is None:
+            return comparison
+        before, after = map(successful_kinds, (left, right))
+    except QueryRejectedError:  # the rest of the comparison is valid
+        return comparison
+    if before - {CallKind.RUN}:  # a migration that succeeds does not show that the server starts
+        after.discard(CallKind.RUN)
+    # A program that never counts calls has worked if it has enough profiles for a verdict.
+    if after or (not before and comparison.verdict is not ComparisonVerdict.UNSURE):
+        return comparison
+    sizes = comparison.left, comparison.right
+    return Comparison(*sizes, ComparisonVerdict.SLOWER, crashes=crashes, upgrades=comparison.upgrades)
+
+
+def _read_crashes(reader: ProcessStateReader, sel: Selection) -> Crashes | None:
+    if deaths := read_deaths(reader, sel):
+        stack = read_last_stack(reader, sel, deaths[0])
+        return Crashes(len(deaths), stack.exception or deaths[0].cause, stack.site.position)
+    # A server that fails at an import may look like a script. An exit status alone can be a script's result.
+    if runs := [run for run in read_runs(reader, sel) if run.failure and not run.failure.startswith("exit status")]:
+        return Crashes(len(runs), runs[0].failure, read_failure_stack(reader, sel, runs[0]).site.position)
+    return None

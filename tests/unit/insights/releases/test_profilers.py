@@ -1,0 +1,52 @@
+"""Another version or option of the profiler is no regression, and hides none."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from tests.support.comparing.requests import View, Work, report_packages, serve
+from tests.support.comparing.traffic import Traffic
+from tests.unit.insights.releases.test_verdicts import LIMIT, verdict
+
+#: The packages that each profiler lists.
+VERSION_9: dict[str, str] = {}
+VERSION_10, PLAIN, COUNTING = {"Python": "3.12"}, {"[profiler]": "0.11.0"}, {"[profiler]": "0.11.0 (outgoing)"}
+FETCH = Work("prices", 9, 0.3, library="urlopen")
+COUNTED = replace(FETCH, wait_ms=0.1, destination="prices:80")
+HOOK = Work("prices", 9, 0.14, below="lib:urlopen phlareweb/agent/integrations/clients:on_response")
+
+
+def compared(*sides: tuple[dict[str, str], Sequence[Work]]) -> dict[str, Any]:
+    traffic = Traffic()
+    for version, (packages, work) in zip("12", sides, strict=True):
+        serve(traffic, (0, 80), [View("GET /", 8, (*work,) * 5)], stack_ms=10, version=version)
+        if packages:
+            report_packages(traffic, 0, packages, version=version)
+    return verdict(traffic)
+
+
+@pytest.mark.parametrize("earlier", [VERSION_9, VERSION_10, PLAIN])
+def test_new_hooks_and_what_they_count_pass_without_a_tick(earlier: dict[str, str]) -> None:
+    result = compared((earlier, [FETCH]), (COUNTING, [COUNTED, HOOK]))
+    assert (result["verdict"], result["upgrades"], len(result["not_compared"])) == ("equal", [], 1)
+    assert "Outgoing calls were not compared" in result["caveat"]
+
+
+def test_a_regression_beside_new_hooks_fails_with_its_own_line() -> None:
+    result = compared((PLAIN, [FETCH]), (COUNTING, [COUNTED, HOOK, HOOK, Work("tax", 20, 0.2)]))
+    assert LIMIT.exceeded(result)[0]["cause"]["line"] == 20
+
+
+def test_the_first_outgoing_calls_fail_if_the_baseline_would_have_counted_them() -> None:
+    result = compared((COUNTING, [FETCH]), (COUNTING, [COUNTED]))
+    assert result["lines"] == ["GET / makes 5 outgoing calls per request, was 0, from views.py:9."]
+    assert LIMIT.exceeded(result)
+
+
+@pytest.mark.parametrize(("earlier", "fails"), [(VERSION_9, False), (VERSION_10, True)])
+def test_the_first_queries_fail_if_the_baseline_would_have_counted_them(earlier: dict[str, str], fails: bool) -> None:
+    assert bool(LIMIT.exceeded(compared((earlier, [FETCH]), (PLAIN, [replace(FETCH, queries=1)])))) is fails
