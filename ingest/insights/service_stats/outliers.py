@@ -16,6 +16,7 @@ from ingest.insights.releases.analysis.thresholds import (
     INTERVALS,
     MAX_MACHINE_FACTOR,
     MIN_DURATION_NS,
+    MIN_OUTLIER_CALLS,
     MIN_OUTLIER_EFFECT,
     MIN_STEPS,
 )
@@ -69,6 +70,7 @@ def _outliers(label: str, calls: Totals, durations: Totals, steps: int) -> Itera
     excess_ns = actual_ns - expected_ns.sum(axis=1)
     is_outlier = (actual_ns >= MAX_MACHINE_FACTOR * expected_ns.sum(axis=1)) & (is_shared.sum(axis=1) >= MIN_STEPS)
     is_outlier &= excess_ns >= np.maximum(MIN_DURATION_NS * shared_calls, MIN_OUTLIER_EFFECT * own_ns.sum())
+    is_outlier &= np.minimum(shared_calls, (other_calls * is_shared).sum(axis=1)) >= MIN_OUTLIER_CALLS
     # As shares of each step, so that a slowdown of all hosts or a very long call adds no noise.
     own_share = np.divide(own_ns, own_ns + expected_ns, out=np.zeros_like(own_ns), where=expected_ns > 0)
     others, own = (

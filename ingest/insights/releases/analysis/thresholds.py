@@ -67,6 +67,8 @@ MIN_NEW_CPU_NS: Final = 5e6
 MIN_NEW_QUERIES: Final = 20.0
 #: A slow host must add this fraction to the duration of all calls. Among hundreds of pods, a few are always slower.
 MIN_OUTLIER_EFFECT: Final = 0.1
+#: It and the other hosts need this many calls, so that a few slow calls do not make an outlier.
+MIN_OUTLIER_CALLS: Final = 30
 
 # What changes although the code does not
 
