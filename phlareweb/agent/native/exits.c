@@ -5,17 +5,25 @@
 
 #include <dlfcn.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 
 /* The crashed thread itself may hold the lock. */
 #define MAX_LOCK_WAIT_NS (200 * MILLISECOND)
 /* The uploader reads the log once per second, and then waits up to two seconds for the server. */
 #define MAX_DELIVERY_WAIT_NS (4 * SECOND)
+/* Other libraries' handlers run on this stack too, if they set SA_ONSTACK. Only the pages that are used take memory. */
+#define SIGNAL_STACK_BYTES (256 * 1024)
+#define GUARD_BYTES (64 * 1024)
 
 static struct { pid_t process_id; int connection, timeout_ms; } status_receiver;
 static struct sigaction previous_actions[NSIG];
-static bool has_hooked;
+static bool has_hooked, has_stack_key;
+static pthread_key_t stack_key;
+static volatile sig_atomic_t has_crashed;
+static int exit_status = -1; /* until `exit` is called */
 
 static bool pause_until(int64_t deadline) {
     nanosleep(&(struct timespec){0, MILLISECOND}, NULL);
@@ -35,27 +43,70 @@ static void log_crash(int number) {
     log_unlock();
 }
 
-/* Ends the process as the previous action would have. A fault recurs when the handler returns, so a core dump has the
- * original address and registers. */
+static void on_fatal_signal(int number, siginfo_t *info, void *context);
+
+/* A runtime that starts later, such as a JVM, passes a crash to the previous handler, and writes its own report only if
+ * there is none. It honours SA_RESETHAND, so it finds none when the signal recurs. */
+static void install_handler(int number) {
+    struct sigaction action = {.sa_sigaction = on_fatal_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
+    if (previous_actions[number].sa_handler == SIG_DFL) action.sa_flags |= SA_RESETHAND;
+    sigfillset(&action.sa_mask);
+    sigaction(number, &action, NULL);
+}
+
+/* Ends the process as it would have ended without this handler. A fault recurs when the handler returns, so a core dump
+ * has the original address and registers. */
 static void on_fatal_signal(int number, siginfo_t *info, void *context) {
     (void)context;
-    bool was_sent = !info || info->si_code <= 0;
+    struct sigaction current;
+    sigaction(number, NULL, &current);
+    bool is_chained = current.sa_handler != SIG_DFL && current.sa_sigaction != on_fatal_signal;
     bool is_default = previous_actions[number].sa_handler == SIG_DFL;
-    if (is_default && process_id == 1 && info && was_sent && info->si_pid != 1) return; /* as the kernel would */
-    sigaction(number, &previous_actions[number], NULL);
-    if (is_recording && (is_default || !was_sent)) log_crash(number);
+    bool was_sent = !info || info->si_code <= 0;
+    bool is_from_outside = info && was_sent && info->si_pid != getpid();
+    if (is_default && process_id == 1 && is_from_outside) { /* the kernel would ignore it */
+        if (!is_chained) install_handler(number);
+        return;
+    }
+    /* A later handler gets the signal once more. If it passes it on again, it has no use for it. */
+    if (!is_chained || !is_default || has_crashed) sigaction(number, &previous_actions[number], NULL);
+    if (!has_crashed && (is_default || !is_from_outside)) {
+        has_crashed = true;
+        if (is_recording) log_crash(number);
+    }
     if (was_sent) raise(number);
 }
 
 /* No process survives a fault in the handlers of uWSGI and of the interpreter's faulthandler. Others, such as a JVM's,
  * recover from faults. */
-static bool is_fatal_handler(int number, void (*handler)(int)) {
+static bool is_fatal_handler(int number, const struct sigaction *action) {
     Dl_info library, interpreter;
-    if (number == SIGABRT || !dladdr((void *)handler, &library)) return false;
-    if (library.dli_sname && strncmp(library.dli_sname, "uwsgi_", strlen("uwsgi_")) == 0) return true;
-    /* A faulthandler that was enabled later passes the signal on to this file's handler, which would be a loop. */
-    return !has_hooked && dladdr((void *)Py_IsInitialized, &interpreter) &&
+    if (!dladdr((void *)action->sa_handler, &library)) return false;
+    if (library.dli_sname && strncmp(library.dli_sname, "uwsgi_", strlen("uwsgi_")) == 0) return number != SIGABRT;
+    /* A faulthandler that was enabled later passes the signal on to this file's handler, which would be a loop. The
+     * interpreter's other handler, that of `signal.signal`, has no SA_NODEFER. */
+    return !has_hooked && action->sa_flags & SA_NODEFER && dladdr((void *)Py_IsInitialized, &interpreter) &&
            library.dli_fbase == interpreter.dli_fbase;
+}
+
+static void free_signal_stack(void *memory) {
+    stack_t current;
+    if (memory == MAP_FAILED || sigaltstack(NULL, &current) != 0) return;
+    bool is_installed = current.ss_sp == (char *)memory + GUARD_BYTES;
+    if (!is_installed || sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL) == 0)
+        munmap(memory, GUARD_BYTES + SIGNAL_STACK_BYTES);
+}
+
+/* Gives the calling thread an alternate stack, unless it has one. No handler can run on a stack that has overflowed. */
+void ensure_signal_stack(void) {
+    if (!has_stack_key || pthread_getspecific(stack_key)) return;
+    stack_t current;
+    char *memory = MAP_FAILED;
+    if (sigaltstack(NULL, &current) == 0 && current.ss_flags & SS_DISABLE)
+        memory = mmap(NULL, GUARD_BYTES + SIGNAL_STACK_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    pthread_setspecific(stack_key, memory);
+    if (memory != MAP_FAILED && mprotect(memory + GUARD_BYTES, SIGNAL_STACK_BYTES, PROT_READ | PROT_WRITE) == 0)
+        sigaltstack(&(stack_t){.ss_sp = memory + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES}, NULL);
 }
 
 void hook_fatal_signals(void) {
@@ -63,13 +114,13 @@ void hook_fatal_signals(void) {
     for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
         struct sigaction action;
         if (sigaction(numbers[index], NULL, &action) != 0) continue;
-        if (action.sa_handler != SIG_DFL && !is_fatal_handler(numbers[index], action.sa_handler)) continue;
+        if (action.sa_handler != SIG_DFL && !is_fatal_handler(numbers[index], &action)) continue;
         previous_actions[numbers[index]] = action;
-        action = (struct sigaction){.sa_sigaction = on_fatal_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
-        sigfillset(&action.sa_mask);
-        sigaction(numbers[index], &action, NULL);
+        install_handler(numbers[index]);
     }
+    if (!has_hooked) has_stack_key = pthread_key_create(&stack_key, free_signal_stack) == 0;
     has_hooked = true;
+    ensure_signal_stack();
 }
 
 static void interrupt_wait(int number) { (void)number; }
@@ -77,6 +128,7 @@ static void interrupt_wait(int number) { (void)number; }
 /* Runs after the interpreter's finalization. Python's own exit handlers cannot know the status. */
 static void send_exit_status(int status, void *unused) {
     (void)unused;
+    exit_status = status & 0xFF;
     if (status_receiver.process_id != getpid()) return;
     struct sigaction previous;
     sigaction(SIGINT, &(struct sigaction){.sa_handler = interrupt_wait}, &previous); /* Ctrl-C ends only the wait */
@@ -94,4 +146,5 @@ void send_exit_status_to(int connection, int timeout_ms) {
     status_receiver.process_id = getpid();
     status_receiver.connection = connection;
     status_receiver.timeout_ms = timeout_ms;
+    if (exit_status >= 0) send_exit_status(exit_status, NULL); /* uWSGI finalizes Python in a later exit handler */
 }

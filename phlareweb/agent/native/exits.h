@@ -3,5 +3,6 @@
 #include "system.h"
 
 void hook_fatal_signals(void);
+void ensure_signal_stack(void);
 bool hook_exit(void);
 void send_exit_status_to(int connection, int timeout_ms);

@@ -186,6 +186,7 @@ FUNCTION(encode_tables) { return encode_tables(arguments); }
 FUNCTION(count_threads) { return PyLong_FromLong(sampling_thread.exists + task_thread.exists); }
 
 FUNCTION(register_thread) {
+    if (is_recording) ensure_signal_stack();
     register_this_thread(false);
     return PyBool_FromLong(is_recording);
 }

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
@@ -71,6 +72,69 @@ def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, 
 
     assert (int(done.stdout), done.stderr.count("Fatal Python error")) == (-signal.SIGSEGV, 1)
     wait_for(lambda: receiver.total("deaths", "crash") == 1, 30, "the death arrives with its stack")
+
+
+@pytest.mark.parametrize(
+    ("faulthandler", "statement", "start"),
+    [
+        ("", "hash(nested)", "culprit()"),
+        ("", "hash(nested)", "threading.Thread(target=culprit).start(); signal.pause()"),
+        ("1", "os.abort()", "culprit()"),
+    ],
+)
+def test_a_stack_overflow_and_an_abort_have_their_exact_stack(
+    receiver: ProfileReceiver, faulthandler: str, statement: str, start: str
+) -> None:
+    code = f"""
+import functools, resource, threading
+resource.setrlimit(resource.RLIMIT_STACK, (1 << 20, 1 << 20)); threading.stack_size(1 << 20)
+nested = functools.reduce(lambda inner, _: (inner,), range(100_000), ())
+def culprit(): {statement}
+{start}
+"""
+    run([*receiver.phlare_run(), *python(code)], PYTHONFAULTHANDLER=faulthandler)
+    wait_for(lambda: receiver.total("deaths"), 60, "the death arrives")
+
+    assert receiver.total("deaths", "culprit") == 1
+
+
+#: Chains signal handlers as HotSpot does, or else as runtimes that ignore SA_RESETHAND.
+RUNTIME = """
+#include <signal.h>
+#include <stdlib.h>
+static struct sigaction previous;
+static int resets;
+static void on_fault(int number, siginfo_t *info, void *context) {
+    struct sigaction action = previous;
+    if (action.sa_handler == SIG_DFL && resets) abort();
+    if (action.sa_handler == SIG_DFL) { signal(number, SIG_DFL); return; }
+    if (resets && action.sa_flags & SA_RESETHAND) previous.sa_handler = SIG_DFL;
+    action.sa_sigaction(number, info, context);
+}
+void start(int is_hotspot) {
+    resets = is_hotspot;
+    sigaction(SIGSEGV, &(struct sigaction){.sa_sigaction = on_fault, .sa_flags = SA_SIGINFO}, &previous);
+}
+"""
+
+
+@pytest.mark.parametrize(("is_hotspot", "number"), [(True, signal.SIGABRT), (False, signal.SIGSEGV)])
+def test_another_runtime_still_handles_a_crash(
+    receiver: ProfileReceiver, tmp_path: Path, is_hotspot: bool, number: int
+) -> None:
+    library = tmp_path / "runtime.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, "-xc", "-"], input=RUNTIME, text=True, check=True)
+    command = python(f"ctypes.CDLL('{library}').start({is_hotspot}); crash()")
+
+    assert run(command).returncode == run([*receiver.phlare_run(), *command]).returncode == -number
+    wait_for(lambda: receiver.total("deaths", "crash") == 1, 60, "the death arrives with its stack")
+
+
+def test_a_worker_that_calls_sys_exit_with_an_error_is_a_death(receiver: ProfileReceiver) -> None:
+    receiver.profile(python("for status in (0, 1):\n if os.fork() == 0: serve(); sys.exit(status)\n os.wait()"))
+    wait_for(lambda: receiver.total("heartbeats", "stopped"), 60, "the last upload arrives")
+
+    assert leaves(receiver, "deaths") == ["exit status 1"]
 
 
 def test_a_run_has_the_costs_of_all_its_processes(receiver: ProfileReceiver) -> None:
