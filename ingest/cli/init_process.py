@@ -1,6 +1,9 @@
 """``phlare run --init``: a minimal init that stays the parent of the program, as ``tini`` does.
 
 The kernel kills all processes of a container when its process 1 ends. This one ends only after the last upload.
+
+The program has its own process group, which owns the terminal. So each signal reaches either the init or the program,
+and the init forwards all that it receives.
 """
 
 from __future__ import annotations
@@ -13,10 +16,9 @@ from typing import NoReturn
 
 #: The uploader waits two seconds for the server. Docker kills a container ten seconds after SIGTERM.
 _MAX_UPLOAD_SECONDS = 5.0
-#: ``si_code`` of a signal from the terminal, which has also sent it to the program.
-_SI_KERNEL = 0x80
-#: Job control must stop the init together with the program, and its own faults are not the program's.
-_NOT_FORWARDED = {signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL}
+#: The init's own faults are not the program's.
+_NOT_FORWARDED = {signal.SIGSEGV, signal.SIGBUS, signal.SIGILL}
+_JOB_CONTROL_STOPS = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 
 
 def fork_program() -> _socket.socket:
@@ -29,6 +31,9 @@ def fork_program() -> _socket.socket:
     on_child = signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the kernel discards the status
     if program := os.fork():
         _serve(program, forwarded, uploader)
+    init_group = os.getpgrp()
+    os.setpgid(0, 0)
+    _pass_terminal(init_group, os.getpid())
     signal.signal(signal.SIGCHLD, on_child)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return uploader
@@ -36,15 +41,37 @@ def fork_program() -> _socket.socket:
 
 def _serve(program: int, forwarded: set[signal.Signals], uploader: _socket.socket) -> NoReturn:
     while not _reap_orphans(program):
-        received = signal.sigwaitinfo(forwarded)
-        if received.si_signo != signal.SIGCHLD and received.si_code != _SI_KERNEL:
-            os.kill(program, received.si_signo)
+        number = signal.sigwaitinfo(forwarded).si_signo
+        if number == signal.SIGCHLD:
+            _follow_stop(program)
+        elif number == signal.SIGCONT and os.getpgid(program) == program:
+            _pass_terminal(os.getpgrp(), program)
+            os.killpg(program, number)  # the terminal stops the whole group
+        else:
+            os.kill(program, number)
+    _pass_terminal(program, os.getpgrp())
     # The program stays a zombie meanwhile, so the uploader can read its status on any kernel.
     with suppress(OSError):
         uploader.settimeout(_MAX_UPLOAD_SECONDS)
         uploader.recv(1)
     status = os.waitstatus_to_exitcode(os.waitpid(program, 0)[1])
     os._exit(status if status >= 0 else 128 - status)
+
+
+def _pass_terminal(owner: int, successor: int) -> None:
+    """Move the terminal from one process group to another, if the first has it. SIGTTOU must be blocked."""
+    with suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
+        if os.tcgetpgrp(terminal.fileno()) == owner:
+            os.tcsetpgrp(terminal.fileno(), successor)
+
+
+def _follow_stop(program: int) -> None:
+    """Stop too if job control has stopped the program, because a shell watches only the init."""
+    with suppress(ChildProcessError):  # it has exited
+        child = os.waitid(os.P_PID, program, os.WSTOPPED | os.WNOHANG)
+        if child is not None and child.si_status in _JOB_CONTROL_STOPS:
+            signal.raise_signal(signal.SIGTSTP)
+            signal.pthread_sigmask(signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTSTP]))
 
 
 def _reap_orphans(program: int) -> bool:
