@@ -23,6 +23,7 @@ from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
+from tests.support.findings.outage_scenarios import NON_OUTAGES, ONSET, OUTAGES, REPAIR, TICK, SimulatedService
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
 from tests.support.findings.scoreboard import count_quiet_findings, scenarios
 
@@ -34,6 +35,8 @@ SEEDS = sized(50, 1)
 BEFORE = 60
 #: Trials per scenario of a rise, and uneventful weeks.
 TRIALS, QUIET_WEEKS = sized((200, 20), (1, 1))
+#: These run real queries at every tick.
+OUTAGE_TRIALS = sized(20, 1)
 #: Thresholds are tuned with seed 1, and figures are reported for this one.
 REPORTED_SEED = 2
 
@@ -99,6 +102,25 @@ def false_rises(seed: int, weeks: int) -> float:
     return (counts.total() - counts["severe burst"]) / weeks
 
 
+def print_outages(seed: int, trials: int) -> None:
+    """Print how soon a service that is down or saturated is reported, and how often an ordinary one is."""
+    rng = np.random.default_rng(seed)
+    for name, scenario in OUTAGES.items():
+        listed = [times for _ in range(trials) if (times := list(scenario(SimulatedService(rng)).findings()))]
+        delays = [times[0] - ONSET for times in listed]
+        figure(
+            f"{name}, part found within 3 minutes",
+            sum(delay <= 180 for delay in delays) / trials,
+            ">= 0.95",
+            longest_seconds=max(delays, default=None),
+            longest_recovery_seconds=max((times[-1] + TICK - REPAIR for times in listed), default=None),
+        )
+    rates = np.geomspace(600, 0.3, trials).tolist()
+    for name, scenario in NON_OUTAGES.items():
+        false_findings = sum(bool(scenario(SimulatedService(rng, rate)).findings()) for rate in rates)
+        figure(f"{name}, false outages", false_findings, "<= 0", trials=trials)
+
+
 def main() -> None:
     """Print all figures."""
     rng = np.random.default_rng(1)
@@ -115,6 +137,7 @@ def main() -> None:
     slower_releases = [minutes_until(load, choice, INNER[at % len(INNER)]) for at in range(SERVICES * WEEKS)]
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
     print_rises(REPORTED_SEED, TRIALS)
+    print_outages(REPORTED_SEED, OUTAGE_TRIALS)
     time = np.arange(HOURS)
     rises: list[float | None] = []
     leaks: list[float | None] = []

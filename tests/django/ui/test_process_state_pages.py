@@ -16,7 +16,7 @@ import pytest
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.profiles.call_types import PROFILER_COST
-from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
+from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS, WORKER_BUSY, WORKER_CAPACITY
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
@@ -169,3 +169,15 @@ def test_the_page_of_a_script_shows_its_last_run_beside_that_of_the_night_before
     assert f"/explore?from={END_MS - 560_000}&until={END_MS - 559_999}&" in unescape(page)
     [run] = document["runs"]
     assert (run["start_ms"], run["outcome"], run["cpu_ns"], document["failed"]) == (END_MS - 600_000, outcome, 6e9, 1)
+
+
+def test_busy_workers_are_weighted_by_capacity_and_shown_only_where_it_is_known(tmp_path: Path) -> None:
+    senders = [process(2, "async").serve(-600, 0, steady(-600, 0))]
+    for number, (workers, busy_seconds) in enumerate([(1, 30), (3, 15)]):
+        senders.append(sender := process(number).serve(-600, 0, steady(-600, 0)))
+        for at in range(-600, 0, 30):
+            sender.send(WORKER_CAPACITY, at, (added(str(workers)),), workers * 30e9, (("worker_pool", "web"),))
+            sender.send(WORKER_BUSY, at, (added("POST /pay"),), busy_seconds * 1e9, (("worker_pool", "web"),))
+    with site_with(tmp_path, *senders) as site:
+        assert "Workers busy 37.5 %" in text_of(site.page("/service", service="shop"))
+        assert "Workers busy" not in site.page("/service", service="async")

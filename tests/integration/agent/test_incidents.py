@@ -173,15 +173,17 @@ def test_each_started_call_is_finished_failed_or_running(
         assert [fault for fault, cause in found if cause in expected.get(fault, ())] == list(expected), found
         assert len(found) == len(expected), "a recycled or stopped worker is no death"
     assert receiver.select("runs") == []
+    workers = {sample.functions[0] for sample in receiver.select("capacity") if sample.value}
+    assert workers == {"threads": {"2"}, "uvicorn": set()}.get(server, {"1"})
 
 
 @pytest.mark.parametrize(
     ("command", "endings"),
     [
         (SERVERS["sync"].replace("--timeout 0", "--timeout 4"), {"SystemExit"}),
-        (SERVERS["uvicorn"].replace("--timeout 0", "--timeout 4"), SIGKILL | {"signal SIGABRT"}),
+        (SERVERS["uvicorn"].replace("--timeout 0", "--timeout 4"), {"timed out"}),
         (SERVERS["uwsgi"] + " --harakiri 2", SIGKILL),
-        (SERVERS["celery"] + " --time-limit 2", SIGKILL | {"SystemExit"}),
+        (SERVERS["celery"] + " --time-limit 2", {"timed out", "SystemExit"}),
     ],
     ids=["sync", "uvicorn", "uwsgi", "celery"],
 )

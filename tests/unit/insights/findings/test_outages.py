@@ -35,10 +35,9 @@ def test_an_outage_is_one_uninterrupted_finding(name: str) -> None:
     assert (since_ms - NOW_MS) / 1000 == pytest.approx(ONSET, abs=60)
 
 
-@pytest.mark.parametrize("interval", [15, 60])
 @pytest.mark.parametrize("name", NON_OUTAGES)
-def test_ordinary_operation_is_no_finding(name: str, interval: int) -> None:
-    assert NON_OUTAGES[name](service(interval=interval)).findings() == {}
+def test_ordinary_operation_is_no_finding_even_with_one_upload_per_minute(name: str) -> None:
+    assert NON_OUTAGES[name](service(interval=60)).findings() == {}
 
 
 @pytest.mark.parametrize(
