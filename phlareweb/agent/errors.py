@@ -23,13 +23,20 @@ def is_own_error(error: BaseException) -> bool:
             return False
         instruction = traceback.tb_frame.f_code.co_code[traceback.tb_lasti : traceback.tb_lasti + 1]
         traceback = traceback.tb_next
-    # Without a `raise` statement it comes from C code, which passes a message, or from another thread, which cannot.
-    return instruction == _RAISE or (bool(error.args) and type(type(error).__init__) is not FunctionType)
+    # Without a `raise` statement it comes from C code, which passes arguments, or from another thread, which cannot.
+    return instruction == _RAISE or _was_given_arguments(error)
 
 
 def is_own_frame(frame: FrameType) -> bool:
     """Return whether a frame runs the profiler's code."""
-    return "/phlareweb/agent/" in frame.f_code.co_filename
+    return str(frame.f_globals.get("__name__")).startswith("phlareweb.agent")
+
+
+def _was_given_arguments(error: Exception) -> bool:
+    initialize: object = type(error).__init__
+    if isinstance(initialize, FunctionType):  # it may supply a message itself
+        return initialize.__code__.co_argcount - len(initialize.__defaults__ or ()) > 1
+    return bool(error.args)
 
 
 def _has_interrupted(frame: FrameType) -> bool:

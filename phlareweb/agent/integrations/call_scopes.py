@@ -30,7 +30,7 @@ class CallScope(Scope):
 
     def abort(self, error: BaseException | None) -> None:
         if not hasattr(self, "call"):  # an exception can arrive between the start of the call and its assignment
-            if (call := current_call.get()) is None or call is self.outer_call:
+            if (call := current_call.get()) is None or call is self.outer_call or call.pairs is not self.labels:
                 return
             self.call = call
         if error is None:

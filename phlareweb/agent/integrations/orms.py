@@ -41,10 +41,7 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
         timing.suspended = getattr(sys.modules["greenlet"].getcurrent().parent, "gr_frame", None)
         return classify(timing, result, error)
 
-    def execute(dialect: Any, _cursor: Any, statement: Any, *, context: Any) -> Timing | None:
-        # The connection on which a new engine reads the server's version and settings.
-        if not getattr(getattr(context, "root_connection", None), "_allow_revalidate", True):
-            return None
+    def execute(dialect: Any, _cursor: Any, statement: Any) -> Timing | None:
         return timed(profiler, QUERY, classify_async if dialect.is_async else classify, (statement, dialect.name))
 
     def hook_dialects(dialect_class: type) -> None:
@@ -52,6 +49,8 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
             is_hooked.set(dialect_class, True)
             for name in vars(dialect_class).keys() & {"do_execute", "do_execute_no_params", "do_executemany"}:
                 wrap(dialect_class, name, around=execute)
+            if "initialize" in vars(dialect_class):  # its queries for the server's version and settings do not count
+                wrap(dialect_class, "initialize", around=lambda: timed(profiler, QUERY, lambda *_: False))
         for subclass in dialect_class.__subclasses__():
             hook_dialects(subclass)
 

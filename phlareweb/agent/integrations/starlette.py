@@ -84,6 +84,11 @@ class _BackgroundTask(CallScope):
         if self._request:
             self._request.call.resume()
 
+    def abort(self, error: BaseException | None) -> None:
+        super().abort(error)
+        if self._request:
+            self._request.call.resume()
+
 
 def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
     wrap(module.BackgroundTask, "__call__", around=lambda task: _BackgroundTask(profiler, task), is_async=True)

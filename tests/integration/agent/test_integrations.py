@@ -122,6 +122,7 @@ CALLS_AND_FAILURES = {
     "caught_errors": ({"/<status>": 4, "/{status}": 2}, {"KeyError": 1, "OSError": 1, "EOFError": 1}),
     "dramatiq": ({"parse": 3}, {"ValueError": 1}),
     "traced_stream": ({"/export": 1}, {"EOFError": 1}),
+    "proxied_stream": ({"[no route]": 1}, {"EOFError": 1}),
     "grpc threads": GRPC,
     "grpc asyncio": GRPC,
 }
@@ -249,11 +250,12 @@ def test_sqlite_is_counted_through_its_own_types_and_a_tight_loop_loses_no_event
 @pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
 def test_a_query_counts_once_whether_an_orm_or_the_program_calls_the_driver(receiver: ProfileReceiver) -> None:
     statements = {"SELECT ? AS direct": 4, "SELECT ? AS asyncpg": 3, "SELECT ? AS psycopg2": 3}
-    statements |= {"SELECT ? AS orm": 5, "SELECT missing WHERE a = ...": 1}
+    statements |= {"SELECT ? AS orm": 5, "SELECT missing WHERE a = ...": 1, "SELECT pg_sleep(?)": 1}
 
     with postgresql.running() as databases:
         receiver.profile([sys.executable, "integrated.py", "drivers", databases.direct], "--sql")
     wait_for_total(receiver, "queries", sum(statements.values()))
 
-    assert by_leaf(receiver, "queries") == statements
+    assert +by_leaf(receiver, "queries") == statements
+    assert receiver.total("duration", mode="pipeline") > 0.5e9
     assert receiver.total("queries", "main") == 6

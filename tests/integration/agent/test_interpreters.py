@@ -6,6 +6,7 @@ import json
 import shutil
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +15,7 @@ import pytest
 from tests.integration.agent.programs import awaited_tasks, linked_stacks
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.integration.agent.test_stack_links import assert_linked
+from tests.integration.hooks.test_contract import check_contract
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("interpreters")]
@@ -162,3 +164,15 @@ def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
     done = subprocess.run([interpreter("3.15"), "-m", "pip", "install", *options], capture_output=True, text=True)
 
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize("python", ["3.12", "3.13", "3.14", "3.14t", "3.15"])
+def test_every_hook_keeps_the_contract(python: str, tmp_path: Path) -> None:
+    """Only libraries in pure Python can be imported from this environment."""
+    packages = "anyio asgiref celery django flask httpcore2 jinja2 redis sqlalchemy starlette urllib3 uvicorn werkzeug"
+    (tmp_path / "cryptography.py").write_text("raise ImportError")  # optional, and would crash free-threaded Python
+    path = f"{tmp_path}:{ROOT}:{sysconfig.get_path('purelib')}"
+
+    check_contract(
+        interpreter(python), "fallback" if python in FALLBACKS else "native", *packages.split(), PYTHONPATH=path
+    )

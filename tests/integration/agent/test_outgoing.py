@@ -6,7 +6,6 @@ import json
 import socket
 import sys
 import threading
-import time
 from collections import Counter
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -16,8 +15,8 @@ from typing import NamedTuple
 import pytest
 
 from phlareweb.agent.integrations.destinations import UNNAMED_HOST
-from tests.integration.agent.programs.outgoing import DELAY, KINDS
-from tests.integration.agent.receiver import ProfileReceiver, receiving, run
+from tests.integration.agent.programs.outgoing import DELAY, KINDS, delay
+from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
 
@@ -37,14 +36,18 @@ class SlowService(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         kind = self.path.partition("?")[0].rpartition("/")[2]
-        time.sleep(DELAY * (kind in ("headers", "error")))
+        while kind == "upload" and self.rfile.readline() + self.rfile.readline() != b"0\r\n\r\n":
+            pass
+        if kind in ("headers", "error"):
+            delay(self.headers["Thread"])
         self.send_response(503 if kind == "error" else 200)
         self.send_header(*(("Transfer-Encoding", "chunked") if kind == "chunks" else ("Content-Length", "5")))
         self.send_header("Connection", "close")
         self.end_headers()
         for part in (b"2\r\nxy", b"\r\n3\r\nzzy\r\n", b"0\r\n\r\n") if kind == "chunks" else (b"xy", b"zzy"):
-            time.sleep(DELAY * (kind in ("body", "chunks")))
-            self.wfile.write(part)
+            if kind in ("body", "chunks"):
+                delay(self.headers["Thread"])
+            self.wfile.write(part[:1] if kind == "truncated" else part)
 
     def log_message(self, *_arguments: object) -> None:
         pass
@@ -83,8 +86,12 @@ def expected_calls(client: str, services: Services, grpc_port: int) -> tuple[dic
     return {service: len(KINDS), closed: 1}, {service: 1, closed: 1}
 
 
-def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output: str) -> dict[str, float]:
-    """Check the counts. Return each client's time as a fraction of the time by the program's own clock."""
+def injected_seconds(client: str) -> float:
+    return DELAY * (1 if client.endswith("redis") else 6 if client.endswith("grpc") else 7)
+
+
+def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output: str) -> None:
+    """Check the counts, and that each time is between the services' delays and the program's own clock."""
     measured = json.loads(output)
     expected = {client: expected_calls(client, services, measured["grpc_port"]) for client in CLIENTS[mode]}
     total = sum(sum(calls.values()) for calls, _ in expected.values())
@@ -95,28 +102,20 @@ def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output
         assert by_destination(receiver, "requests", client) == calls, client
         assert by_destination(receiver, "errors", client) == failures, client
     assert not [text for text in receiver.texts if "xyzzy" in text]
-    return {
-        client: by_destination(receiver, "duration", client).total() / 1e9 / measured["seconds"][f"via_{client}"]
-        for client in expected
-    }
+    for client in expected:
+        seconds = by_destination(receiver, "duration", client).total() / 1e9
+        assert injected_seconds(client) <= seconds <= measured["seconds"][f"via_{client}"], client
 
 
 @pytest.mark.parametrize("mode", CLIENTS)
-def test_counts_are_exact_and_times_agree_with_the_programs_clock(services: Services, mode: str) -> None:
-    best = dict.fromkeys(CLIENTS[mode], 0.0)
-    # That clock also runs while the program waits for a core between a client's methods.
-    for _ in range(6):
-        with receiving() as receiver:
-            done = receiver.profile([sys.executable, "outgoing.py", mode, *services], no_proxy="*")
-            fractions = check_calls(receiver, services, mode, done.stdout)
-        assert "not counted" not in done.stderr
-        assert "supported" not in done.stderr
-        assert max(fractions.values()) <= 1.01
-        best = {client: max(best[client], fraction) for client, fraction in fractions.items()}
-        if min(best.values()) >= 0.9:
-            break
+def test_counts_are_exact_and_times_include_every_delay(
+    receiver: ProfileReceiver, services: Services, mode: str
+) -> None:
+    done = receiver.profile([sys.executable, "outgoing.py", mode, *services], no_proxy="*")
 
-    assert min(best.values()) >= 0.9, best
+    check_calls(receiver, services, mode, done.stdout)
+    assert "not counted" not in done.stderr
+    assert "supported" not in done.stderr
 
 
 def test_they_are_also_counted_without_the_native_extension(receiver: ProfileReceiver, services: Services) -> None:
@@ -127,6 +126,22 @@ def test_they_are_also_counted_without_the_native_extension(receiver: ProfileRec
     done = run([sys.executable, "-c", code, "threads", *services], no_proxy="*")
 
     check_calls(receiver, services, "threads", done.stdout)
+
+
+def test_truncated_responses_proxies_and_calls_that_feed_an_upload(
+    receiver: ProfileReceiver, services: Services
+) -> None:
+    command = [sys.executable, "unusual_calls.py", services.port, services.closed_port]
+
+    upload_seconds = float(receiver.profile(command, no_proxy="", http_proxy="").stdout)
+    wait_for(lambda: receiver.total("requests") >= 14, 30, "all outgoing calls arrive")
+
+    for case, expected in {"truncated": (4, 4), "proxy": (4, 0), "upload": (6, 0)}.items():
+        assert (receiver.total("requests", case=case), receiver.total("errors", case=case)) == expected, case
+    destinations = {sample.functions[0] for sample in receiver.select("duration", case="proxy")}
+    assert destinations == {f"127.0.0.1:{services.closed_port}"}
+    assert receiver.total("duration", "<genexpr>", case="upload") >= 8 * DELAY * 1e9
+    assert receiver.total("duration", case="upload") <= upload_seconds * 1e9  # the uploads do not count it again
 
 
 def test_no_path_key_header_or_credential_reaches_an_upload(

@@ -316,6 +316,22 @@ def traced_stream():
         list(app(environ, lambda *_: None))
 
 
+def proxied_stream():
+    """A transparent proxy has a length, whatever is behind it."""
+    from wsgiref.handlers import SimpleHandler
+
+    import wrapt
+
+    def rows(start_response):
+        start_response("200 OK", [])
+        yield b"a"
+        raise EOFError
+
+    setup_testing_defaults(environ := {})
+    handler = SimpleHandler(io.BytesIO(), io.BytesIO(), io.StringIO(), environ)
+    handler.run(lambda _environ, start_response: wrapt.ObjectProxy(rows(start_response)))
+
+
 def routing_keys(count):
     from celery import Celery
     from kombu.transport.native_delayed_delivery import calculate_routing_key
@@ -401,11 +417,15 @@ def drivers(url):
     from psycopg import sql
     from sqlalchemy.ext.asyncio import create_async_engine
 
+    from phlareweb import agent
+
     with psycopg.connect(url) as connection:
         assert connection.execute("SELECT %s AS direct", [1]).fetchall() == [(1,)]
         connection.cursor().executemany(query=b"SELECT %s AS direct", params_seq=[[1], [2]])
         with connection.cursor("named") as cursor:
             cursor.execute(sql.SQL("SELECT {} AS direct").format("private"))
+        with agent.labelled(mode="pipeline"), connection.pipeline():
+            connection.execute("SELECT pg_sleep(1)")
         with suppress(psycopg.Error):
             connection.execute("SELECT missing WHERE a = private")
 

@@ -14,43 +14,58 @@ if sys.argv[1:2] == ["gevent"]:
 import asyncio
 import http.client
 import json
+import re
+import threading
 import time
 import urllib.request
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 
 #: A response is slow before its headers, in its body, between chunks, or has status 503.
 KINDS = ("headers", "body", "chunks", "error")
 DELAY = 0.1
-HEADERS = {"Authorization": "Bearer xyzzy", "Cookie": "xyzzy=xyzzy"}
 seconds = Counter()
+
+
+def headers():
+    return {"Authorization": "Bearer xyzzy", "Cookie": "xyzzy=xyzzy", "Thread": str(threading.get_native_id())}
+
+
+def delay(thread):
+    """Make a client wait. The delay starts once its thread is blocked, however long that takes on a busy machine."""
+    previous, status = None, Path(f"/proc/{thread}/status")
+    while (state := re.findall(r"(?:State|ctxt_switches):\s+(\w+)", status.read_text())) != previous or state[0] != "S":
+        previous = state
+        time.sleep(0.015)  # a thread that only waits for the GIL wakes every 5 ms
+    time.sleep(DELAY)
 
 
 def via_http_client(port, path):
     with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-        connection.request("POST", path, "xyzzy", HEADERS)
+        connection.request("POST", path, "xyzzy", headers())
         connection.getresponse().read()
 
 
 def via_urllib(port, path):
-    urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{port}{path}", b"xyzzy", HEADERS)).read()
+    urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{port}{path}", b"xyzzy", headers())).read()
 
 
 def via_requests(port, path):
-    session.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", "xyzzy", headers=HEADERS)
+    session.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", "xyzzy", headers=headers())
 
 
 def via_httpx(port, path):
-    client.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", content="xyzzy", headers=HEADERS)
+    client.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", content="xyzzy", headers=headers())
 
 
 async def via_async_httpx(port, path):
-    await client.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", content="xyzzy", headers=HEADERS)
+    await client.post(f"http://xyzzy:xyzzy@127.0.0.1:{port}{path}", content="xyzzy", headers=headers())
 
 
 async def via_aiohttp(port, path):
-    async with session.post(f"http://127.0.0.1:{port}{path}", data="xyzzy", headers=HEADERS) as response:
+    async with session.post(f"http://127.0.0.1:{port}{path}", data="xyzzy", headers=headers()) as response:
         await response.read()
 
 
@@ -71,12 +86,13 @@ async def via_async_redis():
 
 
 def via_grpc():
+    Shop.client_thread = threading.get_native_id()
     shop.Get(Text(value="xyzzy"), metadata=[("xyzzy", "xyzzy")])
     shop.Get.future(Text(value="xyzzy")).result()
     list(shop.List(Text(value="xyzzy")))
     with suppress(grpc.RpcError):
         shop.Get(Text(value="NOT_FOUND"))
-    shop.Get.future(Text(value="INTERNAL")).result()
+    shop.Get.future(Text(value="INTERNAL")).exception()
 
 
 async def via_async_grpc():
@@ -85,19 +101,20 @@ async def via_async_grpc():
     _ = [response async for response in shop.List(Text(value="xyzzy"))]
     with suppress(grpc.RpcError):
         await shop.Get(Text(value="NOT_FOUND"))
-    await shop.Get(Text(value="INTERNAL"))
+    await shop.Get(Text(value="INTERNAL")).code()
 
 
 class Shop:
     Chat = None
+    client_thread = threading.get_native_id()
 
     def Get(self, request, context):
-        time.sleep(DELAY)
+        delay(Shop.client_thread)
         return context.abort(grpc.StatusCode[request.value], "xyzzy") if request.value.isupper() else request
 
     def List(self, request, _context):
         for _ in range(2):
-            time.sleep(DELAY)
+            delay(Shop.client_thread)
             yield request
 
 
