@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak model simulate replay fuzz browser pythons cpython-tests wheels clean distclean
+.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak model simulate replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -135,7 +135,7 @@ fuzz: $(VENV)/dev.stamp  ## Feed damaged and random input for longer than the te
 
 # The builds of Python that tests/integration/agent/test_interpreters.py profiles. CONDA may also be conda or mamba.
 CONDA ?= micromamba
-pythons: $(foreach version,3.10 3.12 3.14 3.14t 3.15,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
+pythons: $(foreach version,3.10 3.12 3.13 3.14 3.14t 3.15,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
 
 $(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
 	$(CONDA) create --quiet --yes --override-channels --channel conda-forge --prefix "$(CURDIR)/$(VENV)/pythons/$*" \
@@ -143,6 +143,9 @@ $(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
 
 cpython-tests: $(VENV)/dev.stamp  ## Run CPython's own tests with and without the profiler, e.g. ARGS="--python python3.13 gc sys"
 	$(BIN)/python -m tests.cpython $(ARGS)
+
+library-tests: $(VENV)/dev.stamp  ## Run the test suites of hooked libraries with and without the profiler, e.g. ARGS="respx flask"
+	$(BIN)/python -m tests.libraries $(ARGS)
 
 wheels: $(VENV)/wheels.stamp $(VENV)/dev.stamp  ## Build wheels for glibc and musl on x86-64 and AArch64, and one with the server's kernels, into build/wheels
 	$(BIN)/python -m deploy.wheels.build_wheels build/wheels

@@ -57,9 +57,15 @@ def results(python: Sequence[str], module: str, only: Collection[str] = ()) -> d
                 os.killpg(process.pid, signal.SIGKILL)
             output.seek(0)
             raise CrashError(f"exit status {status}\n{output.read()[-10_000:].decode(errors='replace')}")
-        # The report quotes the tests' output, with characters that XML forbids.
-        root = ElementTree.fromstring(re.sub(rb"&#\w+;|[^\t\n -~]", b"", report.read_bytes()))
-    return {case.attrib["name"]: _result(case) for case in root.iter("testcase") if "name" in case.attrib}
+        return read_report(report)
+
+
+def read_report(report: Path) -> dict[str, str]:
+    """Return the result of each test in a JUnit report."""
+    # The report quotes the tests' output, with characters that XML forbids.
+    root = ElementTree.fromstring(re.sub(rb"&#\w+;|[^\t\n -~]", b"", report.read_bytes()))
+    cases = [case for case in root.iter("testcase") if "name" in case.attrib]
+    return {f"{case.get('classname', '')}.{case.get('name')}".lstrip("."): _result(case) for case in cases}
 
 
 def _result(case: ElementTree.Element) -> str:
