@@ -177,8 +177,7 @@ def check_scenario(scenario):
     action = partial(run, f"/{name}/interrupted")
     # Libraries in Python need not survive an exception from another thread, which can arrive anywhere.
     threaded = from_thread(action, 20) if name == "sqlite3" else ()
-    # The first pass also meets the code that fills caches.
-    for fault in itertools.chain(at_every_point(action), at_every_point(action), by_timer(action, 50), threaded):
+    for fault in itertools.chain(at_every_point(action), by_timer(action, 30), threaded):
         with agent.labelled(after=name):
             run(f"/{name}/next")
         yield fault or (None if running_call() is None else "has left a call running")

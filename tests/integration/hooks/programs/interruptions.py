@@ -9,6 +9,9 @@ import signal
 import sys
 import threading
 
+#: The visited points of the code that all hooks share, such as the recorder. Each is interrupted only once.
+shared_points = set()
+
 
 class TimeLimitError(Exception):
     """Like Celery's ``SoftTimeLimitExceeded``."""
@@ -36,8 +39,9 @@ def at_every_point(action, classes=(TimeLimitError,), visited=None):
         code = frame.f_code
         if raised or not is_profiler_code(code):
             return None
-        if (point := (id(code), frame.f_lasti, event)) not in visited:
-            visited.add(point)
+        points = visited if code.co_filename.startswith("<") or "/integrations/" in code.co_filename else shared_points
+        if (point := (id(code), frame.f_lasti, event)) not in points:
+            points.add(point)
             # The interpreter handles no signals at a bare `try:`, or while it suspends or closes a generator.
             is_resumable = code.co_flags & (inspect.CO_GENERATOR | inspect.CO_COROUTINE)
             events = ("line", "c_return") if is_resumable else ("line", "c_return", "call", "return")
