@@ -145,6 +145,9 @@ class IngestConfig:
     release_webhook: str = field(default="", repr=False)
     """Webhook URL for reports on new releases. Treated as a secret."""
 
+    notify_incidents: bool = False
+    """Whether the alert webhook and the Alertmanagers are notified of incidents too."""
+
     added_receivers_enabled: bool = True
     """Whether tenants' admins may add webhooks for their alerts. Workers then connect to hosts that they choose."""
 

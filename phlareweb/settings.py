@@ -148,6 +148,7 @@ INGEST = IngestConfig(
     shard_lookback_seconds=env.env_duration("PHLARE_SHARD_LOOKBACK_SECONDS", _ingest.shard_lookback_seconds),
     release_webhook=service_urls.server(env, "PHLARE_RELEASE_WEBHOOK", is_secret=True),
     weekly_report=env.env_bool("PHLARE_WEEKLY_REPORT", _ingest.weekly_report),
+    notify_incidents=env.env_bool("PHLARE_NOTIFY_INCIDENTS", _ingest.notify_incidents),
     added_receivers_enabled=env.env_bool("PHLARE_ADDED_RECEIVERS_ENABLED", _ingest.added_receivers_enabled),
     receiver_forbidden_networks=service_urls.blocklist(env, "PHLARE_RECEIVER_FORBIDDEN_NETWORKS"),
     alert_webhook=service_urls.server(env, "PHLARE_ALERT_WEBHOOK", is_secret=True),

@@ -34,6 +34,7 @@ from ingest.api.rest.findings import TenantFindingsView
 from ingest.api.rest.function import FunctionsView, FunctionView
 from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
+from ingest.api.rest.incidents import IncidentsView
 from ingest.api.rest.occurrences import OccurrencesView
 from ingest.api.rest.overview import OverviewView
 from ingest.api.rest.process_state import DeathsView, RunningView, RunsView
@@ -145,6 +146,7 @@ urlpatterns = [
     path("api/v1/history", HistoryView.as_view(), name="history"),
     path("api/v1/occurrences", OccurrencesView.as_view(), name="occurrences"),
     path("api/v1/attention", TenantFindingsView.as_view()),
+    path("api/v1/incidents", IncidentsView.as_view()),
     path("api/v1/costs", CostsView.as_view(), name="costs"),
     path("api/v1/overview", OverviewView.as_view(), name="services-overview"),
     path("api/v1/function", FunctionView.as_view(), name="function"),

@@ -9,7 +9,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
-from ingest.text.service_lines import endpoint_lines, finding_lines, line_table_lines
+from ingest.text.service_lines import endpoint_lines, finding_lines, history_lines, line_table_lines
 
 
 def _service_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -32,12 +32,18 @@ def _service_options(command: Callable[..., None]) -> Callable[..., None]:
 
 @click.command()
 @click.argument("service", default="")
+@click.option("--from", "start", default="", help="List the incidents since then instead, such as now-12h.")
+@click.option("--until", default="", help="With --from: the end of the time range. Default: now.")
 @server_options
-def findings(context: Context, service: str) -> None:
+def findings(context: Context, service: str, start: str, until: str) -> None:
     """List what is wrong now, the worst first.
 
-    Without a SERVICE, all findings are listed.
+    Incidents come first, each with its cause, and then the single findings. Without a SERVICE, all are listed.
     """
+    if ends := [(name, time) for name, time in (("from", start), ("until", until)) if time]:
+        history = context.server().get("/api/v1/incidents", ends)
+        _print(context, history, history_lines(history, service))
+        return
     document = context.server().get("/api/v1/attention", [])
     _print(context, document, finding_lines(document, service))
 

@@ -1,8 +1,8 @@
 """The demo's push schedule: a small shop with six services in two regions, and a load that rises and falls.
 
-Two services get a worse release at the same time, one leaks memory, and one slows down later without a deploy. The
-schedule is a pure function of time and of that release time, so a second run pushes identical profiles, which the
-server deduplicates, and ``--follow`` continues the same curves.
+Two services get a worse release at the same time, one leaks memory, and one slows down later without a deploy.
+The schedule is a pure function of time and of that release time, so a second run pushes identical
+profiles, which the server deduplicates, and ``--follow`` continues the same curves.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 import xxhash
 
+from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.demo.library import DemoRecording, Leak
 from ingest.time_units import NS_PER_SECOND
 
@@ -63,10 +64,15 @@ STREAMS = (
     # The function has no samples of its own in the recording with the lowest load.
     Stream(("node_heap",), EU, swing=0.05, leaking="handleHome"),
     Stream(("java_cpu",), EU, 0.5),
-    Stream(("payments_usual",), (*EU, ("host", "pay-1"))),
-    Stream(("payments_usual", "payments_slow"), (*EU, ("host", "pay-2")), change_delay_seconds=INCIDENT_DELAY_SECONDS),
-    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), EU),
-    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), US, 0.3),
+    # Services that count their calls can have incidents.
+    Stream(("payments_usual",), (*EU, NEVER_NOTIFY, ("host", "pay-1"))),
+    Stream(
+        ("payments_usual", "payments_slow"),
+        (*EU, NEVER_NOTIFY, ("host", "pay-2")),
+        change_delay_seconds=INCIDENT_DELAY_SECONDS,
+    ),
+    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), (*EU, NEVER_NOTIFY)),
+    Stream(("fastapi_2.3.0", "fastapi_2.4.0"), (*US, NEVER_NOTIFY), 0.3),
 )
 
 

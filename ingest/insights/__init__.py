@@ -1,1 +1,1 @@
-"""What the profiles say about a user's services: calls, releases, findings and reports."""
+"""What the profiles say about a user's services: calls, releases, findings, incidents and reports."""

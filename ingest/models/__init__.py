@@ -5,6 +5,7 @@ from ingest.models.alertmanager import AlertmanagerRecord
 from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, RollupRecord
 from ingest.models.debuginfo import DebugFileRecord
 from ingest.models.findings import AttentionRecord, PutAsideRecord
+from ingest.models.incidents import DestinationRecord, IncidentDelivery, IncidentRecord
 from ingest.models.installation import InstallationRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
@@ -22,6 +23,9 @@ __all__ = [
     "BlockRecord",
     "CompactionJob",
     "DebugFileRecord",
+    "DestinationRecord",
+    "IncidentDelivery",
+    "IncidentRecord",
     "InstallationRecord",
     "Membership",
     "MetricBlockRecord",

@@ -64,6 +64,8 @@ class TenantReceiver(models.Model):
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     name = models.CharField(max_length=64)
     url = models.TextField(help_text="Secret: only its origin is ever shown.")
+    incidents = models.BooleanField(db_default=False, default=False, help_text="Whether it is notified of incidents.")
+    site_url = models.TextField(db_default="", default="", help_text="For links, unless PHLARE_SITE_URL is set.")
 
     class Meta:
         constraints = [models.UniqueConstraint(fields=["tenant", "name"], name="one_receiver_of_a_name")]

@@ -22,6 +22,7 @@ def finding_lines(document: _Document, service: str) -> Iterator[str]:
     findings = [finding for finding in document["findings"] if service in ("", finding.get("service", service))]
     shown = [finding for finding in findings if not (finding["is_aside"] or finding["is_silenced"])]
     yield from document["unknown"]
+    yield from _incident_lines(document, service)
     for finding in shown:
         preposition = "last at" if finding["kind"] == "death" else "since"
         since = f" ({preposition} {_time(finding['since_ms'])})" if finding["since_ms"] else ""
@@ -32,6 +33,20 @@ def finding_lines(document: _Document, service: str) -> Iterator[str]:
     if hidden := len(findings) - len(shown):
         yield f"{counted(hidden, 'finding')} silenced or dismissed."
     yield from (waiting["text"] for waiting in document["waiting"] if service in ("", waiting["service"]))
+
+
+def history_lines(document: _Document, service: str) -> Iterator[str]:
+    """Yield the lines of a response of ``/api/v1/incidents``, for one service or for all."""
+    yield from list(_incident_lines(document, service)) or ["No incidents in this time range."]
+    if document["is_truncated"]:
+        yield f"Only the latest {len(document['incidents'])} incidents were read. Narrow the range for more."
+
+
+def _incident_lines(document: _Document, service: str) -> Iterator[str]:
+    for incident in document.get("incidents", ()):  # a server before version 0.11 has none
+        if not service or service in incident["services"]:
+            state = f" (ended {_time(incident['ended_ms'])})" if incident["ended_ms"] else ""
+            yield f"incident{' (silenced)' if incident['is_silenced'] else state}: {incident['text']}"
 
 
 def endpoint_lines(document: _Document) -> Iterator[str]:

@@ -29,6 +29,7 @@ from ingest.querier.types import QueryRejectedError, QueryResult, Selection, Una
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
+from ingest.wiring.incidents import get_links
 
 T = TypeVar("T")
 
@@ -49,6 +50,11 @@ class FleetPage:
     def reader(self) -> PageReader:
         """Runs the page's queries."""
         return get_page_reader(self.tenants)
+
+    @cached_property
+    def destination_links(self) -> Mapping[str, str]:
+        """The service behind each known destination of outgoing calls."""
+        return get_links(self.tenants)
 
     @property
     def process_state(self) -> ProcessStateReader:

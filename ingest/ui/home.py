@@ -1,4 +1,4 @@
-"""The home page: all services, the worst first, each with its findings."""
+"""The home page: the incidents, the other findings, and all services, the worst first."""
 
 from __future__ import annotations
 
@@ -21,11 +21,13 @@ from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE, NS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_cores, shown_duration, shown_number, shown_share
-from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.fleet import fleet_page
+from ingest.ui.incidents import incident_cards
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
 from ingest.wiring.findings import dismiss, get_findings, take_back
+from ingest.wiring.incidents import notifies_no_one
 
 #: The label shown for each kind of finding.
 _NAMES: Final = {
@@ -60,14 +62,8 @@ def home(request: HttpRequest) -> HttpResponse:
 def overview(request: HttpRequest) -> HttpResponse:
     """Show the home page for any time range. The findings are shown even if profiles cannot be queried."""
     context: dict[str, Any] = {"origin": origin(request), **_findings(request)}
-    findings = context.get("findings", [])
-
-    def filled(page: FleetPage) -> dict[str, Any]:
-        table = service_table(page, findings)
-        listed = {row["name"] for row in table["rows"]} - {""}
-        return {**table, "unlisted": [finding for finding in findings if finding["service"] not in listed]}
-
-    return fleet_page(request, "home", filled, {**context, "unlisted": findings})
+    troubled = context.get("troubled_services", [])
+    return fleet_page(request, "home", lambda page: service_table(page, troubled), context)
 
 
 def _findings(request: HttpRequest) -> dict[str, Any]:
@@ -77,8 +73,21 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
     found, now_ms = get_findings(tenant, person.name, may_silence=is_admin), _now_ms()
+    rows = {finding.id: _shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced}
+    of_server = [row for row in rows.values() if row["kind"] == "server"]  # first, because all else depends on it
+    symptoms = [symptom for incident in found.incidents for symptom in incident.symptoms]
+    # A death is listed for hours, but stays in its incident for as long as that lasts.
+    grouped = {symptom.finding for symptom in symptoms if not (symptom.is_over and symptom.evidence)}
+    cards = incident_cards(tenant, found.incidents, rows, may_silence=is_admin)
+    in_cards = {row.get("id") for card in cards for row in (*card["rows"], *card["further_rows"])}
+    grouped -= {finding_id for finding_id, row in rows.items() if row["is_release"] and finding_id not in in_cards}
     return {
-        "findings": [_shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced],
+        "incidents": cards,
+        "findings": [row for finding_id, row in rows.items() if finding_id not in grouped and row not in of_server],
+        "of_server": of_server,
+        "troubled_services": [*(symptom.service for symptom in symptoms), *(row["service"] for row in rows.values())],
+        "notifies_no_one": found.has_profiles and notifies_no_one(tenant),
+        "receiver_address": with_tenant(reverse("alerts", query={"new": "receiver"}), tenant),
         "silenced": [_shown(finding, tenant, now_ms) for finding in found.findings if finding.is_silenced],
         "aside": [_shown(one, tenant, now_ms) for one in found.aside],
         "waiting": [
@@ -132,6 +141,8 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
         "kind": kind,
         "text": one.text,
         "service": one.service,
+        "handler": one.evidence[0].handler if one.evidence else None,
+        "is_release": one.kind is FindingKind.RELEASE,
         "title": one.title,
         "change": one.change,
         "cause": one.cause,

@@ -145,6 +145,7 @@ class LineTable:
             "leaves": [
                 self._function(SiteGrowth(leaf.shown.site, leaf.before.part(timed), leaf.now.part(timed)), "")
                 | {
+                    **(self._callee(leaf.shown.site.function) if file == DESTINATION_FILE else {}),
                     "count": shown_number(leaf.now.part(counted)),
                     "earlier_count": shown_number(leaf.before.part(counted)) if is_known or leaf.before.costs else "",
                     "errors": shown_share(rate) if (rate := leaf.now.failure_rate) else "",
@@ -152,6 +153,10 @@ class LineTable:
                 for leaf in named[:_MAX_LEAVES]
             ],
         }
+
+    def _callee(self, destination: str) -> dict[str, str]:
+        service = self.scope.page.destination_links.get(destination, "")
+        return {"service": service, "service_address": self.scope.page.onward("/service", service=service, query=None)}
 
     def _leaf(self, leaf: LineRow) -> dict[str, str]:
         site = leaf.shown.site

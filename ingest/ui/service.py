@@ -1,4 +1,4 @@
-"""The service page: charts and endpoints, with tabs for releases, queries, memory, deaths and runs."""
+"""The service page: charts and endpoints, with tabs for releases, queries, dependencies, memory, deaths and runs."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
 from ingest.ui.charts import shown_time
+from ingest.ui.dependencies import dependencies_tab
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
@@ -47,10 +48,10 @@ _COMPARING_TABS: Final = ("overview", "releases", "queries")
 @require_safe
 def service(request: HttpRequest) -> HttpResponse:
     """Show one service."""
-    return fleet_page(request, "service", _filled)
+    return fleet_page(request, "service", partial(_filled, request))
 
 
-def _filled(page: FleetPage) -> dict[str, Any]:
+def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     scope = ServiceScope.of(page)
     if scope is None:
         return {}
@@ -62,10 +63,11 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         "runs": runs_tab,
         "releases": releases_tab,
         "queries": _queries,
+        "dependencies": partial(dependencies_tab, request),
         "memory": _memory,
         "deaths": deaths_tab,
     }
-    tabs = tab_names(types)
+    tabs = tab_names(page, scope.service.name, types)
     tab = page.given.get("tab", "")
     if tab not in tabs:
         tab = "runs" if is_script and is_between_runs(scope) else "overview"

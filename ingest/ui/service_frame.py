@@ -10,7 +10,7 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.services import ServiceTypes, read_types
-from ingest.profiles.call_types import QUERIES
+from ingest.profiles.call_types import ADDRESSED_CALLS, OUTGOING_CALLS, QUERIES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.process_state import DEATHS, RUNS
@@ -23,13 +23,16 @@ FLAME_GRAPH: Final = "flame graph"
 REPORT: Final = "report"
 
 
-def tab_names(types: ServiceTypes) -> list[str]:
+def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
     """Return the tabs of the service page for which a service has data."""
     has_data = {
         "overview": True,
         "runs": RUNS in types.every,
         "releases": True,
         "queries": QUERIES in types.every,
+        "dependencies": OUTGOING_CALLS in types.every
+        or ADDRESSED_CALLS in types.every
+        or service in page.destination_links.values(),
         "memory": types.memory is not None,
         "deaths": DEATHS in types.every,
     }
@@ -53,7 +56,7 @@ def frame_context(request: HttpRequest, tab: str) -> dict[str, Any]:
         return {}
     if types is None:
         return {}
-    tabs = [(own, page.onward("/service", service=name, tab=own)) for own in tab_names(types)]
+    tabs = [(own, page.onward("/service", service=name, tab=own)) for own in tab_names(page, name, types)]
     flame_address = page.onward("/explore", service=name, query=selector_text((service,)), type=types.main[0].id)
     tabs += (FLAME_GRAPH, flame_address), (REPORT, page.onward("/report", service=name))
     return {"framed_service": name, "tab": tab, "tabs": tabs}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from ingest.insights.service_stats.baselines import BEFORE, baselines_of
+from ingest.insights.service_stats.baselines import BEFORE, baselines_of, period_baseline
 from ingest.insights.service_stats.scope import ComparedService, read_compared
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.calls import Handler
@@ -37,6 +37,8 @@ class ServiceScope(ComparedService):
     @property
     def baseline_label(self) -> str:
         """The baseline in a heading or legend. The page's selector has its full title."""
+        if not self.baseline_release and period_baseline(self.whole, self.baseline_name):
+            return "before"
         return self.baseline_release or (self.baseline and self.baseline_name.removeprefix("@"))
 
     def link(self, path: str = "/service", **parameters: object) -> str:
@@ -73,6 +75,8 @@ class ServiceScope(ComparedService):
         names = [period.name for period in self.service.activity.releases]
         releases = {name: name for name in (*names, self.baseline_release) if name not in ("", self.release)}
         others = {name: other.title for name, other in baselines_of(self.whole).items() if name not in names}
+        if self.baseline and not self.baseline_release:
+            others[self.baseline_name] = self.baseline
         return {
             "service": service_figures(self.service, self.release),
             "service_address": self.link(),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -30,12 +30,10 @@ _ORDERS: Final[dict[str, Callable[[ServiceSummary, Pulse], float | None]]] = {
     "cores": lambda service, pulse: None if service.has_stopped else pulse.cores,
     "memory": lambda service, _: service.memory,
 }
-#: A service's further findings are folded away, so that the worst services fit on one screen.
-_MAX_OPEN_FINDINGS: Final = 3
 
 
-def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Return the context of the table. Unless the user sorts it, services are in the order of their worst findings."""
+def service_table(page: FleetPage, troubled: Sequence[str]) -> dict[str, Any]:
+    """Return the context of the table. Unless the user sorts it, the ``troubled`` services come first, in order."""
     reader, sel, is_live = page.reader, page.selection, page.given.get("until", "now") == "now"
     services, read_pulses = read_services(reader, sel), read_recent if is_live else read_averages
     pulses, trends = reader.querier.both(
@@ -44,18 +42,11 @@ def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dic
     order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
     figure = _ORDERS.get(order, _ORDERS["cores"])
     services.sort(key=lambda service: (-(figure(service, pulses[service.name]) or 0), service.name.casefold()))
-    by_service: dict[str, list[Mapping[str, Any]]] = {}
-    for finding in findings:
-        if finding["service"]:
-            by_service.setdefault(finding["service"], []).append(finding)
     if order not in _ORDERS:
-        ranks = {name: rank for rank, name in enumerate(by_service)}
+        ranks = {name: rank for rank, name in enumerate(dict.fromkeys(filter(None, troubled)))}
         services.sort(key=lambda service: ranks.get(service.name, len(ranks)))
         order = "" if any(service.name in ranks for service in services) else "cores"
-    rows = [
-        _row(page, service, pulses[service.name], trends[service.name]) | _folded(by_service.get(service.name, []))
-        for service in services
-    ]
+    rows = [_row(page, service, pulses[service.name], trends[service.name]) for service in services]
     return {
         "rows": rows,
         "young": [row for row, service in zip(rows, services, strict=True) if _is_young(service)],
@@ -65,10 +56,6 @@ def service_table(page: FleetPage, findings: Sequence[Mapping[str, Any]]) -> dic
         "size": sparklines.VIEW_BOX,
         "week_address": page.link("/overview", {"from": "now-7d"}),
     }
-
-
-def _folded(findings: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    return {"findings": findings[:_MAX_OPEN_FINDINGS], "further_findings": findings[_MAX_OPEN_FINDINGS:]}
 
 
 def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None = None) -> dict[str, Any]:

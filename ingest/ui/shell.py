@@ -30,7 +30,7 @@ NAVIGATION = (
 )
 #: Pages shown directly in the navigation bar. Each has the pages that are opened from it.
 MAIN_PAGES = {
-    "home": ("service", "endpoint", "libraries", "report"),
+    "home": ("service", "endpoint", "incidents", "libraries", "report"),
     "alerts": (),
     "explore": ("diff", "upload"),
     "graph": (),

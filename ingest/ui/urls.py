@@ -6,7 +6,7 @@ from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path
 
-from ingest.ui import calls, endpoint, home, libraries, reports, service, sign_in, views
+from ingest.ui import calls, dependencies, endpoint, home, incidents, libraries, reports, service, sign_in, views
 
 urlpatterns = [
     path("", home.home, name="home"),
@@ -15,6 +15,8 @@ urlpatterns = [
     path("graph", views.graph, name="graph"),
     path("overview", home.overview, name="overview"),
     path("service", service.service, name="service"),
+    path("destinations", dependencies.destinations, name="destinations"),
+    path("incidents", incidents.incidents, name="incidents"),
     path("endpoint", endpoint.endpoint, name="endpoint"),
     path("calls", calls.calls, name="calls-page"),
     path("libraries", libraries.libraries, name="libraries"),

@@ -23,7 +23,7 @@ class GroupedAlerts(NamedTuple):
 def get_alert_groups(tenants: Sequence[str]) -> GroupedAlerts:
     """Return the active alerts of `tenants`. Raises UnavailableError if the database is unavailable."""
     stored = rule_records.groups_of(tenants)
-    if not stored:
+    if not stored and not (len(tenants) == 1 and silences.stored(tenants[0])):  # incidents are silenced without rules
         return GroupedAlerts([])
     if len(tenants) > 1:
         return GroupedAlerts(group_alerts(stored), (), "Each tenant has its own silences. Select one tenant.")

@@ -27,6 +27,7 @@ from ingest.insights.findings.outages import judge_outages
 from ingest.insights.findings.process_state import judge_process_state
 from ingest.insights.findings.releases import WaitingRelease, waiting_releases
 from ingest.insights.findings.watch import FindingsState, FindingsWatch
+from ingest.insights.incidents.tracking import Incident
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range
@@ -36,6 +37,7 @@ from ingest.wiring import processes
 from ingest.wiring.alert_groups import get_alert_groups
 from ingest.wiring.health_status import check_once, get_health_watch
 from ingest.wiring.inbox import get_inbox
+from ingest.wiring.incidents import follow_incidents, get_ongoing
 from ingest.wiring.metrics import get_comparer, get_duration_history, get_metrics
 from ingest.wiring.once import once
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
@@ -87,6 +89,7 @@ def judge() -> None:
                     finding_records.write_state(tenant, _tried(tenant, state, reads.monotonic))
             except UnavailableError as error:
                 log.warning("attention_not_judged", tenant=tenant, problem=str(error))
+    follow_incidents(tenants)
 
 
 def _judge_process_state(tenant: str) -> None:
@@ -206,6 +209,7 @@ class TenantFindings:
     has_only_metrics: bool  #: whether it has metrics, and no recent profiles
     unknown: tuple[str, ...]  #: errors that made the result incomplete
     waiting: tuple[WaitingRelease, ...] = ()
+    incidents: tuple[Incident, ...] = ()  #: the ongoing ones, unless the finding of the culprit is dismissed
 
 
 def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantFindings:
@@ -244,6 +248,7 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
         ]
     )
     dismissed = {one.id for one in found if any(other.hides(one) for other in seen)}
+    ongoing: list[Incident] = known(lambda: get_ongoing(tenant), [])
     pushed = {row.document["profile"] for row in rows}
     has_profiles, has_metrics = bool(rows or state.judged_ms), METRICS_PUSH in pushed
     if has_metrics:  # metrics, too, are in the inbox and cause an analysis
@@ -259,6 +264,7 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
         has_metrics and not has_profiles,
         tuple(dict.fromkeys(unknown)),
         tuple(waiting_releases(state.releases, now_ms)),
+        tuple(incident for incident in ongoing if incident.culprit.finding not in dismissed),
     )
 
 

@@ -13,6 +13,7 @@ from ingest.wiring import (
     compaction,
     debuginfo,
     findings,
+    incidents,
     own_metrics,
     processes,
     queues,
@@ -90,8 +91,9 @@ def _send_reports() -> None:
 
 
 def _retain() -> None:
-    if catalogue.get_storage_maintenance().prepare_retention():
-        retention.retain()
+    """Incidents expire only after a run over the blocks, which has checked the clock."""
+    if catalogue.get_storage_maintenance().prepare_retention() and retention.retain() is not None:
+        incidents.delete_expired()
 
 
 def _check_storage() -> float | None:

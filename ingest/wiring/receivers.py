@@ -39,6 +39,7 @@ OF_TENANT = ReceiverEndpoint(
 
 # Re-exported for the API, which may not import adapters.
 add_receiver = tenant_receivers.add
+subscribe_receiver = tenant_receivers.subscribe
 delete_receiver = tenant_receivers.delete
 
 
@@ -135,6 +136,13 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverS
 def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:
     [(named, record)] = _records().states([named_for(OF_TENANT.named, tenant)])
     return named, msgspec.structs.replace(record, undelivered=_records().undelivered(tenant))
+
+
+def gets_incidents(receiver: ReceiverInfo) -> bool:
+    """Return whether a receiver is notified of incidents, besides alerts."""
+    if receiver.is_added:
+        return receiver.wants_incidents
+    return settings.INGEST.notify_incidents and receiver.kind is not ReceiverKind.RELEASE_WEBHOOK
 
 
 def is_operators(receiver: ReceiverInfo) -> bool:

@@ -136,6 +136,11 @@ def _about(tenant: str, every_ms: int) -> AlertOrigin:
     return AlertOrigin(settings.INGEST.site_url, shown_tenant(tenant), every_ms)
 
 
+def notifiers_of(tenant: str) -> Sequence[Notifier]:
+    """Return the notifiers of the operator's and of the tenant's receivers. Raises RetryLaterError."""
+    return [*_notifiers(), *_tenant_notifiers(tenant)]
+
+
 def _notifiers() -> Sequence[Notifier]:
     def build() -> Sequence[Notifier]:
         return [
@@ -160,8 +165,7 @@ def _silences(about: AlertOrigin) -> Sequence[Silence]:
 
 
 def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
-    named = endpoint.named
-    receiver_name = named.digest if named.is_added else named.name
+    named, receiver_name = endpoint.named, endpoint.named.key
 
     def firing(about: AlertOrigin, alert_name: str) -> Sequence[Alert]:
         try:

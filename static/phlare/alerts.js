@@ -54,7 +54,10 @@ function reportSaved() {
 function followLink({ groups, may_silence: maySilence }) {
   const { rule, silence, new: measure, service, ...handler } = state.values, group = groups.find(({ id }) => id === rule);
   state.set(ACTIONS, { replace: true }); // a reload must not open the dialog again
-  if (measure && maySilence) openAlertForm({ measure, scope: { service_name: service, ...handler } }, reportSaved);
+  if (silence === 'incidents' && maySilence) openDialog({ alertname: 'Incident', service_name: service });
+  else if (measure === 'receiver' && poller.data[2].may_add) addReceiver();
+  else if (measure === 'receiver') showNotices([['info', 'You cannot add a receiver. The operator can set PHLARE_ALERT_WEBHOOK and PHLARE_NOTIFY_INCIDENTS.']], $('silence-outcome'));
+  else if (measure && maySilence) openAlertForm({ measure, scope: { service_name: service, ...handler } }, reportSaved);
   else if (measure) showNotices([['info', 'Creating an alert requires the admin role.']], $('silence-outcome'));
   if (!rule) return;
   if (!group) { showNotices([['info', 'The linked rule has no active alerts now.']], $('silence-outcome')); return; }
@@ -88,18 +91,21 @@ const button = (text, subject, onclick) => element('button', { 'aria-label': `${
 function addReceiver() {
   $('receiver-form').reset();
   openForm('receiver', 'Could not add the receiver', async () => {
-    await postJson('/api/v1/receivers', { name: $('receiver-name').value, url: $('receiver-url').value });
+    await postJson('/api/v1/receivers', { name: $('receiver-name').value, url: $('receiver-url').value, incidents: $('receiver-incidents').checked });
     report(['ok', 'The receiver is added. Click Test to send it a message.']);
   });
 }
 
-function receiverRow({ state, name, address: where, told_at: notifiedAt, message, is_added: isAdded }, isAdmin) {
+function receiverRow({ state, name, address: where, told_at: notifiedAt, message, is_added: isAdded, incidents }, isAdmin) {
   const path = `/api/v1/receivers/${encodeURIComponent(name)}`;
   const test = () => act(`Testing ${name}`, 'POST', `${path}/test`).then(() => poller.now());
+  const subscribe = () => postJson(path, { incidents: !incidents }).then(
+    () => report(['ok', incidents ? `${name} gets only alerts.` : `${name} gets incidents too. Messages can contain code locations and SQL statements.`]),
+    (error) => report(failure(`Could not change ${name}`, error)));
   const remove = () => confirmDeletion(`Delete the receiver ${name}?`, path, () => report(['ok', `${name} is deleted.`]));
   return [
-    state, element('span', {}, name, name !== 'own-alertmanager' && element('small', {}, where)), message, notifiedAt && since(notifiedAt),
-    isAdmin && actions(button('Test', name, test), isAdded && button('Delete', name, remove)),
+    state, element('span', {}, name, name !== 'own-alertmanager' && element('small', {}, where), incidents && element('small', {}, 'alerts and incidents')), message, notifiedAt && since(notifiedAt),
+    isAdmin && actions(button('Test', name, test), isAdded && button(incidents ? 'Stop incidents' : 'Send incidents', `to ${name}`, subscribe), isAdded && button('Delete', name, remove)),
   ];
 }
 

@@ -15,7 +15,8 @@ export function openSilenceDialog(labels, { groups, silences_problem: problem },
   ];
   $('silence-form').reset();
   $('silence-title').textContent = `Silence ${labels.alertname}`;
-  $('silence-scope').textContent = `Mutes all alerts with these labels, currently ${counted(count, 'alert')}:`;
+  $('silence-scope').textContent = labels.alertname === 'Incident' && !count ? 'Mutes the incidents that this service causes:'
+    : `Mutes all alerts with these labels, currently ${counted(count, 'alert')}:`;
   $('silence-labels').replaceChildren(labelList(labels));
   openForm('silence', 'Could not create the silence', async () => {
     const response = await postJson('/api/v1/silences', { labels, duration: $('silence-duration').value, comment: $('silence-comment').value });

@@ -54,6 +54,12 @@ class ReceiverInfo(msgspec.Struct, frozen=True):
     origin: str  #: scheme, host and port of the URL
     digest: str  #: key of its state; changes with the URL
     is_added: bool = False  #: added by a tenant's admin, not configured by the operator
+    wants_incidents: bool = False  #: the choice of that admin
+
+    @property
+    def key(self) -> str:
+        """Identifies the receiver in the records of what it has accepted."""
+        return self.digest if self.is_added else self.name
 
 
 class NotificationSubject(msgspec.Struct, frozen=True, array_like=True):

@@ -51,6 +51,7 @@ class ReceiverEndpoint:
 
     named: ReceiverInfo
     address: ServerUrl
+    site_url: str = ""  #: where the admin who added it reached this site
 
     @property
     def escape(self) -> Escape:

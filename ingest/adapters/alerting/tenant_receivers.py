@@ -32,7 +32,7 @@ def endpoints(tenant: str) -> list[ReceiverEndpoint]:
         return [_endpoint(row) for row in TenantReceiver.objects.filter(tenant=tenant)]
 
 
-def add(tenant: str, name: str, url: str, actor: Actor) -> None:
+def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False, site_url: str = "") -> None:
     """Add a receiver. Raises ValidationError, whose message never contains the URL."""
     if not _NAME.fullmatch(name):
         raise ValidationError("A name has up to 64 letters, digits, spaces and _#@.- and does not begin with . or -")
@@ -43,12 +43,28 @@ def add(tenant: str, name: str, url: str, actor: Actor) -> None:
     except InvalidUrlError as error:
         raise ValidationError(f"Invalid webhook: {error}.") from None
     with database(UnavailableError), transaction.atomic():
-        _, is_new = TenantReceiver.objects.get_or_create(tenant=tenant, name=name, defaults={"url": url})
+        _, is_new = TenantReceiver.objects.get_or_create(
+            tenant=tenant, name=name, defaults={"url": url, "incidents": incidents, "site_url": site_url}
+        )
         if not is_new:
             raise ValidationError(f"A receiver named {name} exists. Delete it, or choose another name.")
         if TenantReceiver.objects.filter(tenant=tenant).count() > MAX_RECEIVERS:
             raise ValidationError(f"At most {MAX_RECEIVERS} receivers can be added. Delete one first.")
         record_access(actor, AccessAction.CHANGE_RECEIVERS, tenant, f"added {name}: {origin}")
+
+
+def subscribe(tenant: str, name: str, incidents: bool, site_url: str, actor: Actor) -> bool:
+    """Choose whether a receiver is notified of incidents, and return whether it exists."""
+    if not _NAME.fullmatch(name):
+        return False
+    with database(UnavailableError), transaction.atomic():
+        if changed := TenantReceiver.objects.filter(tenant=tenant, name=name).update(
+            incidents=incidents, site_url=site_url
+        ):
+            record_access(
+                actor, AccessAction.CHANGE_RECEIVERS, tenant, f"{name}: incidents {'on' if incidents else 'off'}"
+            )
+    return bool(changed)
 
 
 def delete(tenant: str, name: str, actor: Actor) -> bool:
@@ -65,5 +81,9 @@ def delete(tenant: str, name: str, actor: Actor) -> bool:
 def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
     address, digest = parse_address(row.url), f"added:{row.tenant}:{row.id}"
     return ReceiverEndpoint(
-        ReceiverInfo(row.name, ReceiverKind.WEBHOOK, address.origin, digest, is_added=True), address
+        ReceiverInfo(
+            row.name, ReceiverKind.WEBHOOK, address.origin, digest, is_added=True, wants_incidents=row.incidents
+        ),
+        address,
+        row.site_url,
     )

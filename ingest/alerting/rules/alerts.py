@@ -15,6 +15,8 @@ from ingest.alerting.rules.templates import Piece
 RESOLVED_RETENTION_MS: Final = 15 * 60_000
 #: The label of alerts that are shown on the pages but sent to no receiver.
 NEVER_NOTIFY: Final = ("phlare_notify", "never")
+#: The label with the id of the incident that an alert stands for. Such an alert has no rule.
+INCIDENT_LABEL: Final = "phlare_incident"
 
 
 class AlertState(StrEnum):

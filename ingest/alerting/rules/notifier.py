@@ -6,7 +6,7 @@ Each receiver has its own thread, so a receiver that hangs blocks neither the ot
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -117,12 +117,12 @@ class Notifier:
 
     def __init__(self, receiver: Receiver) -> None:
         self.receiver = receiver
-        self._waiting: dict[int, PendingNotifications] = {}
+        self._waiting: dict[Hashable, PendingNotifications] = {}
         self._is_closed = False
         self._changed = threading.Condition()
         threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
 
-    def take(self, group: int, pending: PendingNotifications) -> None:
+    def take(self, group: Hashable, pending: PendingNotifications) -> None:
         """Queue a group's notifications, replacing any that are still queued for that group."""
         if not pending.is_for(self.receiver):
             return

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import xxhash
 
 from ingest.alerting.rules.alert_groups import common_pairs
-from ingest.alerting.rules.alerts import Alert, AlertState
+from ingest.alerting.rules.alerts import INCIDENT_LABEL, Alert, AlertState
 from ingest.alerting.rules.groups import duration_text
 from ingest.alerting.rules.hanging_calls import MEASURE_LABEL
 from ingest.alerting.rules.notifier import AlertOrigin
@@ -34,6 +34,8 @@ _BEFORE_MS: Final = 30 * 60_000
 def explore_path(alert: Alert, tenant: str) -> str:
     """Return the path of the page with the alert's service and time range, or "" if it has no service label."""
     labels = dict(alert.labels)
+    if INCIDENT_LABEL in labels:
+        return f"/incidents?{urlencode({'id': labels[INCIDENT_LABEL], **({'tenant': tenant} if tenant else {})})}"
     if "service_name" not in labels:
         return ""
     path, parameters = _page(labels)
@@ -72,25 +74,27 @@ def for_webhook(
 
     ``changed`` are the alerts of one rule that have fired or resolved, and ``firing`` are all firing alerts of the
     same name. On-call tools close an incident when its ``groupKey`` is resolved, so the payload describes the whole
-    group. Chat services display ``text``, which has only the changes.
+    group. Chat services display ``text``, which has only the changes. Each incident is a group of its own.
     """
-    name = dict(changed[0].labels)["alertname"]
+    group = {label: text for label, text in changed[0].labels if label in ("alertname", INCIDENT_LABEL)}
+    name, is_incident = group["alertname"], INCIDENT_LABEL in group
+    group_key = ", ".join(f"{label}={_quoted(text)}" for label, text in group.items())
     # Changes come first, so that truncation drops what the receiver knows. If an edited rule has resolved an alert
     # that its new version fires, the alert is firing.
-    alerts = list({alert.labels: alert for alert in (*changed, *firing)}.values())
+    alerts = list({alert.labels: alert for alert in (changed if is_incident else (*changed, *firing))}.values())
     route = f"{{}}/{{tenant={_quoted(origin.tenant)}}}" if origin.tenant else "{}"
     return {
         "version": "4",
-        "groupKey": f"{route}:{{alertname={_quoted(name)}}}",
+        "groupKey": f"{route}:{{{group_key}}}",
         "truncatedAlerts": max(0, len(alerts) - max_listed),
         "status": "firing" if any(alert.state is AlertState.FIRING for alert in alerts) else "resolved",
         "receiver": "phlareweb",
-        "groupLabels": {"alertname": name},
+        "groupLabels": group,
         "commonLabels": common_pairs([alert.labels for alert in alerts]),
         "commonAnnotations": common_pairs([alert.annotations for alert in alerts]),
         "externalURL": f"{origin.site}/alerts" if origin.site else "",
         "alerts": [_for_webhook(origin, alert) for alert in alerts[:max_listed]],
-        "text": _chat_text(origin, changed, name, host),
+        "text": _incident_text(origin, changed[0], host) if is_incident else _chat_text(origin, changed, name, host),
     }
 
 
@@ -108,6 +112,12 @@ def _chat_text(origin: AlertOrigin, alerts: Sequence[Alert], name: str, host: st
 
     lines = [_sentence(alert, name, escape_for(host)) for alert in firing_first]
     return fit_lines(lines, max_characters_for(host), footer)
+
+
+def _incident_text(origin: AlertOrigin, alert: Alert, host: str) -> str:
+    link = _generator_url(origin, alert)
+    lines = [sentence(alert.summary, escape_for(host)), link]
+    return fit_lines(lines, max_characters_for(host), lambda _: link).rstrip()
 
 
 def _for_webhook(origin: AlertOrigin, alert: Alert) -> dict[str, Any]:

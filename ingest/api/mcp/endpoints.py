@@ -10,13 +10,14 @@ from msgspec import Meta
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.api.rest.findings import findings_document
+from ingest.api.rest.incidents import history_document
 from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.documents import endpoints_document, lines_document, read_service, run_document
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.text.service_lines import endpoint_lines, finding_lines, line_table_lines
+from ingest.text.service_lines import endpoint_lines, finding_lines, history_lines, line_table_lines
 from ingest.wiring.calls import get_page_reader
 
 _LINE_CHARS: Final = 600
@@ -26,6 +27,7 @@ class WhatIsWrong(ToolArguments):
     """The arguments of ``what_is_wrong``."""
 
     service: Annotated[str, Meta(description="Name of a service. Default: all.")] = ""
+    since: Annotated[str, Meta(description="Such as `now-12h`: list past incidents instead.")] = ""
 
 
 class ListEndpoints(RangeArguments, kw_only=True):
@@ -52,6 +54,9 @@ def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
     """Return the findings."""
     if len(caller.tenants) > 1:
         raise ToolError("Findings are listed for one tenant at a time.")
+    if args.since:
+        history = history_document(caller.tenants[0], *range_ms(args.since, "now", caller.now_ns))
+        return _text(caller.link("incidents"), history_lines(history, args.service))
     return _text(caller.link("overview"), finding_lines(findings_document(caller.tenants[0], ""), args.service))
 
 

@@ -10,6 +10,7 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.access.credentials import caller_of
+from ingest.api.rest.incidents import IncidentResponse, incident_documents
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
 from ingest.insights.findings.findings import Finding, FindingKind
@@ -50,6 +51,7 @@ class AttentionResponse(ShownResponse):
     """All findings, the most severe first."""
 
     findings = FindingShownResponse(many=True)
+    incidents = IncidentResponse(many=True, help_text="The ongoing incidents, which group findings by their cause.")
     waiting = WaitingReleaseResponse(many=True)
     judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were last analysed.")
     unknown = serializers.ListField(child=serializers.CharField(), help_text="Checks that failed, with the reasons.")
@@ -76,6 +78,7 @@ def findings_document(tenant: str, person: str) -> dict[str, Any]:
             *(_finding(finding, is_aside=False) for finding in current.findings),
             *(_finding(finding, is_aside=True) for finding in current.aside),
         ],
+        "incidents": incident_documents(tenant, current.incidents),
         "waiting": [release._asdict() for release in current.waiting],
         "judged_ms": current.judged_ms or None,
         "unknown": current.unknown,

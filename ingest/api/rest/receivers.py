@@ -20,10 +20,20 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.receivers import add_receiver, delete_receiver, find_receiver, is_operators, listed_for, send_test
+from ingest.wiring.receivers import (
+    add_receiver,
+    delete_receiver,
+    find_receiver,
+    gets_incidents,
+    is_operators,
+    listed_for,
+    send_test,
+    subscribe_receiver,
+)
 from ingest.wiring.rules import shown_tenant
 
 _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
+_INCIDENTS_HELP = "Whether to notify it of incidents. These messages can contain code locations and SQL statements."
 
 
 class ReceiverResponse(serializers.Serializer):
@@ -37,6 +47,7 @@ class ReceiverResponse(serializers.Serializer):
     state = serializers.ChoiceField(choices=["working", "failing", "untested"])
     address = serializers.CharField(help_text="Scheme, host and port of the receiver's URL.")
     is_added = serializers.BooleanField(help_text="Whether a tenant's admin added it, so that it can be deleted.")
+    incidents = serializers.BooleanField(help_text="Whether it is notified of incidents.")
     told_at = serializers.IntegerField(allow_null=True, help_text="When the receiver last accepted a message.")
     failing_since = serializers.IntegerField(
         allow_null=True, help_text="When deliveries began to fail; null while they succeed."
@@ -71,6 +82,13 @@ class NewReceiver(serializers.Serializer):
 
     name = serializers.CharField()
     url = serializers.CharField(max_length=2048, help_text="HTTP or HTTPS URL. Only its origin is shown afterwards.")
+    incidents = serializers.BooleanField(default=False, help_text=_INCIDENTS_HELP)
+
+
+class ReceiverChange(serializers.Serializer):
+    """A change of an added receiver."""
+
+    incidents = serializers.BooleanField(help_text=_INCIDENTS_HELP)
 
 
 class TestResponse(serializers.Serializer):
@@ -121,7 +139,9 @@ class ReceiversView(ApiView):
             raise RequestRejectedError(Rejection(Reason.FORBIDDEN, message))
         new = self.read_json(NewReceiver)
         try:
-            add_receiver(self.tenant(), new["name"], new["url"], actor_in(request._request))
+            add_receiver(
+                self.tenant(), new["name"], new["url"], actor_in(request._request), new["incidents"], _site_url(request)
+            )
         except ValidationError as error:
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
         return HttpResponse(status=204)
@@ -137,6 +157,18 @@ class ReceiverView(ApiView):
     """A receiver that a tenant's admin added."""
 
     scope = Scope.ADMIN
+
+    @extend_schema(
+        operation_id="changeReceiver",
+        request={"application/json": ReceiverChange},
+        responses={204: None, 400: ErrorResponse, **_ERRORS, 404: ErrorResponse},
+    )
+    def post(self, request: Request, name: str) -> HttpResponse:
+        """Choose whether an added receiver is notified of incidents."""
+        incidents = self.read_json(ReceiverChange)["incidents"]
+        if not subscribe_receiver(self.tenant(), name, incidents, _site_url(request), actor_in(request._request)):
+            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"No receiver named {name!r} was added."))
+        return HttpResponse(status=204)
 
     @extend_schema(operation_id="deleteReceiver", responses={204: None, **_ERRORS, 404: ErrorResponse})
     def delete(self, request: Request, name: str) -> HttpResponse:
@@ -178,6 +210,10 @@ class ReceiverTestView(ApiView):
         )
 
 
+def _site_url(request: Request) -> str:
+    return f"{request.scheme}://{request.get_host()}{settings.BASE_PATH}"
+
+
 def _may_read_responses(request: Request, receiver: Any) -> bool:
     if not (settings.ACCESS_ENABLED and is_operators(receiver)):
         return True
@@ -193,6 +229,7 @@ def _receiver_document(named: Any, record: Any, tenants: set[str]) -> dict[str, 
         "state": state,
         "address": named.origin,
         "is_added": named.is_added,
+        "incidents": gets_incidents(named),
         "told_at": record.told_ms or None,
         "failing_since": record.failing_ms or None,
         "failures": record.failures,

@@ -76,6 +76,7 @@ class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     after: float
     since_ms: int  #: the start of the first episode
     last_ms: int = 0  #: the end of the latest step in which the measure was high
+    episode_ms: int = 0  #: the start of the latest episode
     episodes: int = 1  #: more than one if the trouble ended and returned
     is_severe: bool = False
     baseline_ms: tuple[int, int] = (0, 0)  #: the start and the end of the range that ``before`` describes

@@ -64,6 +64,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     baseline_ms: Period = (0, 0)
     interval_ms: int = 0  #: the usual time between two calls
     episodes: tuple[Period, ...] = ()
+    confirmed_ms: int = 0  #: the end of the latest clearly high step; an episode lasts until its end is certain
     is_over: bool = False
     is_severe: bool = False
     is_of_runs: bool = False  #: of a script
@@ -291,6 +292,8 @@ class RiseTracker:
         else:
             episodes = (*earlier, (start_ms, int(latest.ends[max(end, 1) - 1])))
         rise = replace(rise, episodes=tuple((start, min(stop, self.now_ms)) for start, stop in episodes))
+        clear_ends = latest.ends[usual.scores(latest, level) >= CLEAR_SCORE]
+        rise = replace(rise, confirmed_ms=min(int(clear_ends.max(initial=0)), self.now_ms))
         if is_over or self._is_abandoned(rise):
             return replace(rise, is_over=True)
         high = steps[steps.overlaps(episodes) & (steps.starts >= rise.since_ms)]

@@ -18,7 +18,7 @@ from ingest.insights.findings.call_series import HourlySeriesCache, count_slow_c
 from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.series import NO_STEPS, Period
-from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
+from ingest.insights.findings.thresholds import BASELINE_STEPS, BURST_MS, RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
@@ -42,7 +42,7 @@ class RiseResult(NamedTuple):
     """The result of a :class:`RiseCheck`."""
 
     rises: tuple[Rise, ...]
-    is_suspect: bool  #: a severe rise seems to begin, so the next check should not wait for a minute
+    is_suspect: bool  #: a severe rise seems to begin or to last, so the next check should not wait for a minute
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +85,15 @@ class RiseCheck:
             own = tracker.rises(by_series[key])
             rises += (_with_chart(rise, tracker) for rise in own)
             is_suspect = is_suspect or (all(rise.is_over for rise in own) and tracker.is_suspect())
+        is_suspect = is_suspect or any(map(self._may_outlast_burst, rises))
         rises.sort(key=lambda rise: (rise.measure is not Measure.FAILURES, -rise.excess))
         due = sorted(filter(_needs_cause, rises), key=lambda rise: rise.explained_ms)[:_MAX_EXPLAINED]
         return RiseResult(tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises), is_suspect)
+
+    def _may_outlast_burst(self, rise: Rise) -> bool:
+        """Return whether a severe rise is about to prove that it is no burst, which sends a message."""
+        is_open = rise.is_severe and bool(rise.episodes) and not rise.is_over
+        return is_open and abs(self.now_ms - rise.episodes[-1][0] - BURST_MS) <= MS_PER_MINUTE
 
     def _selection(self, start_ms: int) -> Selection:
         return Selection((self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), None, start_ms, self.now_ms)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -39,6 +40,21 @@ def baselines_of(sel: Selection) -> dict[str, Baseline]:
         title = f"every other {chosen.name}"
         baselines[OTHERS] = Baseline(title, replace(sel, matchers=matchers), chosen.value, is_same_release=True)
     return baselines
+
+
+def period_name(start_ms: int, end_ms: int) -> str:
+    """Return the name of the baseline from ``start_ms`` until before ``end_ms``, for the links of incidents."""
+    return f"@{start_ms}-{end_ms}"
+
+
+def period_baseline(sel: Selection, name: str) -> Baseline | None:
+    """Return the baseline that :func:`period_name` has named, or None for any other name."""
+    ends = re.fullmatch(r"@([0-9]{13})-([0-9]{13})", name)
+    if ends is None or not 0 < int(ends[1]) < int(ends[2]):
+        return None
+    return Baseline(
+        "the time before the incident", replace(sel, start_ms=int(ends[1]), end_ms=int(ends[2]) - 1), "this range"
+    )
 
 
 def _last_choice(matchers: Sequence[Matcher]) -> Matcher | None:

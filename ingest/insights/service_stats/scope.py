@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from ingest.insights.service_stats.activity import aligned, earlier_releases
-from ingest.insights.service_stats.baselines import BEFORE, OTHERS, YESTERDAY, baselines_of
+from ingest.insights.service_stats.baselines import BEFORE, OTHERS, YESTERDAY, baselines_of, period_baseline
 from ingest.insights.service_stats.reader import PageReader, narrowed
 from ingest.insights.service_stats.services import ServiceSummary, read_services
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -61,8 +61,9 @@ def read_compared(
         notices.append(f"Release {release} has no profiles in this time range. The current release is shown.")
     release = release if release in names else service.current.value
     compared = ComparedService(reader, service, sel, release, release, notices=tuple(notices))
-    if baseline not in names and (canonical := f"@{baseline.removeprefix('@')}") in (BEFORE, YESTERDAY, OTHERS):
-        if other := baselines_of(sel).get(canonical):
+    canonical, period = f"@{baseline.removeprefix('@')}", period_baseline(sel, baseline)
+    if baseline not in names and (period or canonical in (BEFORE, YESTERDAY, OTHERS)):
+        if other := period or baselines_of(sel).get(canonical):
             before = reader.of_release(other.selection, release if other.is_same_release else "")
             if reader.querier.reads_all_of(before):
                 return replace(

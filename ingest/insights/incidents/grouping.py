@@ -1,0 +1,169 @@
+"""Traces symptoms to their culprits.
+
+Each symptom gets at most one cause, so the groups are trees, and a caller that suffers from two culprits does not join
+them. Every link needs evidence. Similar start times are necessary, but never sufficient.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.incidents.thresholds import MIN_EXPLAINED, MIN_OCCUPANCY, ONSET_MS, SERVICE_WIDE_CAUSES
+from ingest.insights.service_stats.destinations import is_address
+
+_RANKS: Final = {kind: rank for rank, kind in enumerate(SymptomKind)}
+_TABLE: Final = re.compile(r"""(?:\bFROM|\bINTO|^UPDATE)\s+([\w."`]+)""", re.IGNORECASE)
+#: How well a symptom explains a caller's trouble if their figures cannot be compared: as if they differed threefold.
+_UNMEASURED: Final = math.log(3)
+
+
+class _Forest:
+    """Symptoms and their causes, without cycles."""
+
+    def __init__(self) -> None:
+        self._causes: dict[str, Symptom] = {}
+
+    def chain(self, symptom: Symptom) -> list[Symptom]:
+        """Return the symptom, its cause, and so on up to the culprit."""
+        chain = [symptom]
+        while cause := self._causes.get(chain[-1].key):
+            chain.append(cause)
+        return chain
+
+    def has_cause(self, symptom: Symptom) -> bool:
+        return symptom.key in self._causes
+
+    def attach(self, symptom: Symptom, candidates: Iterable[Symptom]) -> None:
+        """Make the first candidate that is not its own effect the cause of a symptom, unless it has one."""
+        for cause in () if self.has_cause(symptom) else candidates:
+            if self.chain(cause)[-1].key != symptom.key:
+                self._causes[symptom.key] = cause
+                return
+
+
+def group_symptoms(symptoms: Iterable[Symptom]) -> list[list[Symptom]]:
+    """Return one group per cause: the culprit, the rest of its service, and then the others by their distance."""
+    ranked, forest = sorted(symptoms, key=_rank), _Forest()
+    by_service: dict[str, list[Symptom]] = defaultdict(list)
+    for symptom in ranked:
+        by_service[symptom.service].append(symptom)
+    for symptom in ranked:
+        causes = _direct_causes(symptom, by_service)
+        forest.attach(symptom, (cause for cause in causes if cause.since_ms <= symptom.episode_ms + ONSET_MS))
+    for symptom in reversed(ranked):
+        forest.attach(symptom, _of_same_handler(symptom, by_service[symptom.service], forest))
+    by_resource: dict[tuple[str, ...], list[Symptom]] = defaultdict(list)
+    for symptom in (symptom for symptom in ranked if not forest.has_cause(symptom)):
+        for resource in _resources(symptom):
+            forest.attach(symptom, (other for other in by_resource[resource] if _began_together(symptom, other)))
+            by_resource[resource].append(symptom)
+    for own in by_service.values():
+        _join_service_wide(own, forest)
+    groups: dict[str, list[Symptom]] = defaultdict(list)
+    for chain in sorted(
+        map(forest.chain, ranked), key=lambda chain: (chain[0].service != chain[-1].service, len(chain))
+    ):
+        groups[chain[-1].key].append(chain[0])
+    return list(groups.values())
+
+
+def _rank(symptom: Symptom) -> tuple[int, bool, float, float, str]:
+    return _RANKS[symptom.kind], not symptom.line, -symptom.diagnosis.occupancy, -symptom.added, symptom.key
+
+
+def _began_together(left: Symptom, right: Symptom) -> bool:
+    return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= ONSET_MS
+
+
+def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
+    """Yield the symptoms that this one demonstrably waits for, the most likely first."""
+    own = by_service[symptom.service]
+    yield from (other for other in own if other.kind is SymptomKind.DOWN)
+    occupants = [
+        other
+        for other in own
+        if other.kind in (SymptomKind.SLOW, SymptomKind.STUCK)
+        and other.is_of_task == symptom.is_of_task
+        and other.diagnosis.occupancy >= MIN_OCCUPANCY
+    ]
+    if symptom.waits_for_pool:
+        yield from (other for other in occupants if other.diagnosis.has_queries and not other.waits_for_pool)
+    if symptom.kind is SymptomKind.SATURATED:
+        yield from (other for other in occupants if other.handler == symptom.handler)
+    if symptom.kind is SymptomKind.QUEUED:
+        saturated = [other for other in own if other.kind is SymptomKind.SATURATED]
+        yield from (other for other in (*saturated, *occupants) if _may_share_queue(symptom, other))
+    if symptom.callee:
+        mismatches = [(_mismatch(symptom, other), other) for other in by_service.get(symptom.callee, ())]
+        yield from (other for mismatch, other in sorted(mismatches, key=lambda pair: pair[0]) if mismatch < math.inf)
+
+
+def _may_share_queue(left: Symptom, right: Symptom) -> bool:
+    queues = {queue for symptom in (left, right) if (queue := symptom.diagnosis.labels.get("queue"))}
+    return left.is_of_task == right.is_of_task and len(queues) <= 1
+
+
+def _mismatch(caller: Symptom, callee: Symptom) -> float:
+    """Return how badly a callee's symptom fits that of its caller: 0 is best, and infinity rules it out."""
+    if callee.kind is SymptomKind.DOWN:
+        return 0.0
+    if callee.is_of_task or callee.kind is SymptomKind.LIMIT:
+        return math.inf
+    if caller.kind is SymptomKind.SLOW and callee.kind in (SymptomKind.SLOW, SymptomKind.QUEUED):
+        explained = callee.added * caller.diagnosis.fan_out / max(caller.added, 1.0)
+        return abs(math.log(explained)) if explained >= MIN_EXPLAINED else math.inf
+    if caller.kind is callee.kind:
+        return 0.0
+    if callee.kind is SymptomKind.SATURATED:
+        return _UNMEASURED
+    # Slow calls make the caller time out, and failures make it retry.
+    return 2 * _UNMEASURED if _began_together(caller, callee) else math.inf
+
+
+def _of_same_handler(symptom: Symptom, of_service: Sequence[Symptom], forest: _Forest) -> Iterator[Symptom]:
+    """Yield the symptoms of the same calls that say more about the cause, such as the wait before a timeout."""
+    for other in of_service:
+        is_same = symptom.handler is not None and other.handler == symptom.handler
+        is_better = _RANKS[other.kind] < _RANKS[symptom.kind] or (
+            # A wait in the queue precedes the call, so it explains nothing that happens in it.
+            forest.has_cause(other) and other.kind is not SymptomKind.QUEUED
+        )
+        if is_same and is_better and (_began_together(symptom, other) or symptom.line == other.line):
+            yield other
+
+
+def _resources(symptom: Symptom) -> Iterator[tuple[str, ...]]:
+    """Yield what a symptom waits for or fails in. Only addresses mean the same in every service."""
+    service = symptom.service
+    if symptom.waits_for_pool:
+        yield "pool", service
+    elif is_address(symptom.destination):
+        yield "destination", symptom.callee or symptom.destination
+    elif symptom.destination:
+        yield "client", service, symptom.destination.partition(" ")[0]
+    elif symptom.statement:
+        table = _TABLE.search(symptom.statement)
+        yield "table", service, re.sub('["`]', "", table[1]).lower() if table else symptom.statement
+    elif symptom.line:
+        yield "line", service, symptom.line, symptom.detail
+    if symptom.kind is SymptomKind.FAILING and symptom.detail.isidentifier() and not symptom.destination:
+        yield "exception", service, symptom.detail
+    if symptom.kind is SymptomKind.QUEUED:
+        yield "queue", service, symptom.diagnosis.labels.get("queue") or ""
+    if symptom.evidence and symptom.evidence.host:
+        yield "host", symptom.evidence.host
+    if symptom.evidence and symptom.evidence.release:
+        yield "release", service, symptom.evidence.release
+
+
+def _join_service_wide(of_service: Sequence[Symptom], forest: _Forest) -> None:
+    culprits = [symptom for symptom in of_service if symptom.evidence and not forest.has_cause(symptom)]
+    for first in culprits:
+        together = [other for other in culprits if not forest.has_cause(other) and _began_together(first, other)]
+        for other in together if len(together) >= SERVICE_WIDE_CAUSES else ():
+            forest.attach(other, together[:1])

@@ -1,0 +1,34 @@
+"""When symptoms belong together, and when an incident notifies."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+
+#: Trouble notifies once it has outlasted a burst, or has occurred this often.
+RECURRING_EPISODES: Final = 3
+#: The longest burst of trouble that is not measured in whole minutes, as rises are.
+EXACT_BURST_MS: Final = 7 * MS_PER_MINUTE // 2
+#: How long the opening message of mild trouble waits for its line, or for a finding in the service that it calls.
+CULPRIT_WAIT_MS: Final = 2 * MS_PER_MINUTE
+#: The closing message follows this long after the last finding, so that a pause does not cause two more messages.
+CLOSING_MS: Final = 7 * MS_PER_MINUTE
+#: The same for recurring trouble. An incident that has not notified can also reopen for this long.
+RECURRENCE_MS: Final = 30 * MS_PER_MINUTE
+#: A death counts as current for this long.
+DEATH_MS: Final = 5 * MS_PER_MINUTE
+#: The starts of symptoms with one cause differ by at most this much, because rare routes show it late.
+ONSET_MS: Final = 10 * MS_PER_MINUTE
+#: A route waits for a destination or a pool if that has this share of its added time or of its failures.
+MIN_WAIT_SHARE: Final = 0.5
+#: A callee explains a slower call if its own added time is at least this fraction of the call's.
+MIN_EXPLAINED: Final = 0.25
+#: A route occupies a pool or a queue's workers only if this many of its calls are running on average.
+MIN_OCCUPANCY: Final = 0.5
+#: If this many unrelated lines of one service slow down together, the cause is below them, such as the database.
+SERVICE_WIDE_CAUSES: Final = 5
+#: A route that waits for a pool also holds it if its time outside the wait is this many times its usual duration.
+MIN_HOLD_FACTOR: Final = 2.0
+#: Incidents are stored this long, unless their profiles expire earlier.
+RETENTION_MS: Final = 400 * MS_PER_DAY

@@ -1,0 +1,208 @@
+"""Follows incidents from check to check: they open, notify, end, may reopen, and close."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+import xxhash
+from msgspec.structs import replace
+
+from ingest.alerting.rules.alerts import INCIDENT_LABEL, NEVER_NOTIFY
+from ingest.insights.findings.thresholds import BURST_MS
+from ingest.insights.incidents.grouping import group_symptoms
+from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.incidents.thresholds import (
+    CLOSING_MS,
+    CULPRIT_WAIT_MS,
+    EXACT_BURST_MS,
+    RECURRENCE_MS,
+    RECURRING_EPISODES,
+)
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+
+ALERT_NAME: Final = "Incident"
+#: Per incident. A symptom's key may contain a line, so a long incident could collect any number.
+_MAX_PAST_SYMPTOMS: Final = 200
+
+
+class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The symptoms of one cause. Times are Unix milliseconds, or 0 if the event has not happened."""
+
+    id: str
+    symptoms: tuple[Symptom, ...]  #: the culprit first; includes those that are over
+    since_ms: int
+    found_ms: int
+    fired_ms: int = 0  #: when the opening message became due
+    #: Identify its alert, and so stay as they were at ``fired_ms``.
+    fired_labels: tuple[tuple[str, str], ...] = ()
+    quiet_ms: int = 0  #: when its last finding disappeared
+    closed_ms: int = 0  #: from then on it cannot reopen, and the closing message is due
+
+    @property
+    def culprit(self) -> Symptom:
+        """The symptom that explains the others."""
+        return self.symptoms[0]
+
+    @property
+    def ended_ms(self) -> int:
+        """When its last symptom was last observed, or 0 while it goes on."""
+        return max(self.since_ms, *(symptom.last_ms for symptom in self.symptoms)) if self.quiet_ms else 0
+
+    @property
+    def is_severe(self) -> bool:
+        """Whether any symptom is or was severe."""
+        return any(symptom.is_severe for symptom in self.symptoms)
+
+    @property
+    def services(self) -> list[str]:
+        """The culprit's service, and then the affected ones."""
+        return list(dict.fromkeys(symptom.service for symptom in self.symptoms))
+
+    @property
+    def labels(self) -> tuple[tuple[str, str], ...]:
+        """The sorted labels of its alert, which silences and Alertmanager's routes match."""
+        return self.fired_labels or (
+            ("alertname", ALERT_NAME),
+            (INCIDENT_LABEL, self.id),
+            (LABEL_SERVICE_NAME, self.culprit.service),
+            ("severity", "critical" if self.is_severe else "warning"),
+        )
+
+    @property
+    def is_muted(self) -> bool:
+        """Whether the culprit's profiles ask for no notifications, as those of the demo do."""
+        return NEVER_NOTIFY in self.culprit.diagnosis.labels.items()
+
+
+def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -> list[Incident]:
+    """Return the incidents that replace ``known``, which must include those that closed in the last ``RECURRENCE_MS``.
+
+    An incident that has notified is always returned. Any other is dropped if its culprit has joined another incident.
+    """
+    closed = [incident for incident in known if incident.closed_ms]
+    unclosed = [incident for incident in known if not incident.closed_ms]
+    unclosed.sort(key=lambda incident: (not incident.fired_ms, incident.found_ms, incident.id))
+    previous = {symptom.key: symptom for incident in unclosed for symptom in incident.symptoms if symptom.is_over}
+    previous |= {symptom.key: symptom for incident in unclosed for symptom in incident.symptoms if not symptom.is_over}
+    members: dict[str, list[Symptom]] = {incident.id: [] for incident in unclosed}
+    # An incident that has notified keeps its culprit even if another explains it, or it would be reported as over.
+    announced = {incident.culprit.key: incident for incident in unclosed if incident.fired_ms}
+    opened = []
+    for group in group_symptoms(_continued(symptom, previous.get(symptom.key)) for symptom in symptoms):
+        matches = [incident for incident in unclosed if _is_continued_by(incident, group)]
+        if not matches:
+            opened.append(incident := _opened(group, closed, now_ms))
+            matches, members[incident.id] = [incident], []
+        for symptom in group:
+            members[announced.get(symptom.key, matches[0]).id].append(symptom)
+    current = {symptom.key for group in members.values() for symptom in group}
+    remaining = (
+        incident
+        for incident in (*unclosed, *opened)
+        if members[incident.id] or incident.fired_ms or incident.quiet_ms or incident.culprit.key not in current
+    )
+    return [*closed, *(_advanced(_with_symptoms(incident, members[incident.id]), now_ms) for incident in remaining)]
+
+
+def worst_first(incidents: Iterable[Incident]) -> list[Incident]:
+    """Sort incidents for display: the ongoing ones by severity, and then those that have ended, the latest first."""
+
+    def rank(incident: Incident) -> tuple[bool, int, bool, bool, float, str]:
+        is_down = incident.culprit.kind is SymptomKind.DOWN
+        ended_ms = incident.ended_ms
+        return bool(ended_ms), -ended_ms, not is_down, not incident.is_severe, -incident.culprit.growth, incident.id
+
+    return sorted(incidents, key=rank)
+
+
+def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
+    """Count the episodes of a symptom whose finding does not. Each death is one."""
+    if previous is None or symptom.evidence:
+        return symptom
+    is_death = symptom.kind is SymptomKind.DYING
+    has_returned = symptom.last_ms > previous.last_ms if is_death else previous.is_over
+    return replace(
+        symptom,
+        since_ms=min(previous.since_ms, symptom.since_ms),
+        episode_ms=symptom.episode_ms if has_returned else previous.episode_ms,
+        episodes=previous.episodes + has_returned,
+    )
+
+
+def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
+    """Return whether a group has the incident's culprit, or is led by a victim that has not recovered yet."""
+    leader, culprit = group[0], incident.culprit
+    if leader.key == culprit.key:
+        return True
+    if any(symptom.key == culprit.key for symptom in group):
+        # A service that goes down is news, even if it was known to be slow.
+        return not (incident.fired_ms and leader.kind is SymptomKind.DOWN)
+    is_victim = any(
+        symptom.key == leader.key and (not symptom.is_over or symptom.last_ms >= leader.episode_ms)
+        for symptom in incident.symptoms
+    )
+    # Until the message is sent, better evidence may still split an incident.
+    return is_victim and bool(incident.fired_ms or culprit.is_over or leader.callee or leader.waits_for_pool)
+
+
+def _opened(group: Sequence[Symptom], closed: Sequence[Incident], now_ms: int) -> Incident:
+    culprit = group[0]
+    is_relapse = any(symptom.key == culprit.key for incident in closed for symptom in incident.symptoms)
+    return Incident(
+        id=xxhash.xxh3_64_hexdigest(f"{culprit.key}\0{now_ms}".encode(errors="replace")),
+        symptoms=(culprit,),
+        since_ms=culprit.episode_ms if is_relapse else culprit.since_ms,
+        found_ms=now_ms,
+    )
+
+
+def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
+    """A culprit that recovers before its victims stays the culprit."""
+    keys, culprit = {symptom.key for symptom in current}, incident.culprit
+    past = [replace(symptom, is_over=True) for symptom in incident.symptoms if symptom.key not in keys]
+    symptoms = [*current, *past[:_MAX_PAST_SYMPTOMS]]
+    leader = next((group[0] for group in group_symptoms(current) if culprit.key in {own.key for own in group}), culprit)
+    symptoms.sort(key=lambda symptom: symptom.key != leader.key)
+    since_ms = incident.since_ms
+    if leader.key != culprit.key and not incident.fired_ms:
+        since_ms = min(since_ms, leader.episode_ms)
+    return replace(incident, symptoms=tuple(symptoms), since_ms=since_ms)
+
+
+def _advanced(incident: Incident, now_ms: int) -> Incident:
+    # Deaths are listed for some minutes, which must not prolong the incident that caused them.
+    current = [
+        symptom
+        for symptom in incident.symptoms
+        if not symptom.is_over and (symptom.kind is not SymptomKind.DYING or symptom is incident.culprit)
+    ]
+    if current:
+        incident = replace(incident, quiet_ms=0)
+        if not incident.fired_ms and _is_due(incident, current, now_ms):
+            return replace(incident, fired_ms=now_ms, fired_labels=incident.labels)
+        return incident
+    quiet_ms = incident.quiet_ms or now_ms
+    may_recur = not incident.fired_ms or incident.culprit.episodes >= RECURRING_EPISODES
+    is_closed = now_ms - quiet_ms >= (RECURRENCE_MS if may_recur else CLOSING_MS)
+    return replace(incident, quiet_ms=quiet_ms, closed_ms=now_ms if is_closed else 0)
+
+
+def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool:
+    culprit = incident.culprit
+    if incident.is_muted or not culprit.diagnosis.read_ms:
+        return False
+    if culprit.kind is SymptomKind.DOWN:
+        return True
+    may_get_better_cause = culprit.callee or culprit.waits_for_pool or not culprit.line
+    may_be_muted = culprit.diagnosis.has_failed and not culprit.diagnosis.labels
+    if (
+        may_be_muted or (may_get_better_cause and not incident.is_severe)
+    ) and now_ms - incident.found_ms < CULPRIT_WAIT_MS:
+        return False
+    return any(
+        symptom.last_ms - symptom.episode_ms > (BURST_MS if symptom.evidence else EXACT_BURST_MS)
+        or symptom.episodes >= RECURRING_EPISODES
+        for symptom in current
+    )

@@ -1,0 +1,174 @@
+"""Finds out which service is behind each destination of outgoing calls.
+
+Callers count their calls by destination, and servers count their requests by a checksum of the ``Host`` header. Any
+client can write that header, so an equal name only makes a service a candidate: the counts must fit as well.
+"""
+
+from __future__ import annotations
+
+import math
+from binascii import crc32
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.profiles.call_types import ADDRESSED_CALLS, OUTGOING_CALLS, OUTGOING_ERRORS
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_MINUTE
+
+#: Calls per minute.
+Counts = NDArray[np.float64]
+
+_MINUTES: Final = 60
+#: A match in these last minutes suffices, because the service may have got its address or its profiler only then.
+_RECENT_MINUTES: Final = 15
+#: With fewer successful calls, a destination is neither linked nor unlinked.
+_MIN_CALLS: Final = 10
+#: The fraction of the calls by which the counts of both sides may differ, for example through lost uploads.
+_TOLERANCE: Final = 0.2
+#: A smaller fraction of a destination's or a service's calls is ignored.
+_NEGLIGIBLE: Final = 0.05
+#: The correlation of the counts, in standard errors, that chance does not produce.
+_MIN_CORRELATION_SCORE: Final = 4.0
+
+
+class HostClaim(NamedTuple):
+    """A service's report that it was addressed by a name."""
+
+    service: str
+    digest: str
+
+
+class _Fit(IntEnum):
+    NONE = 0
+    PART = 1  #: the calls are a part of the requests; clients without the profiler use the name too
+    EQUAL = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """The calls within one tenant, in the same minutes."""
+
+    sent: Mapping[str, Counts]  #: by destination
+    failed: Mapping[str, Counts]  #: the part of ``sent`` that may never have arrived
+    received: Mapping[HostClaim, Counts]
+
+
+def is_address(destination: str) -> bool:
+    """Return whether a destination is a host and port, as opposed to a Redis command or a placeholder."""
+    return destination.rpartition(":")[2].isdecimal() and ":" in destination
+
+
+def host_digest(name: str) -> str:
+    """Return the checksum that the profiler reports for a ``Host`` header."""
+    return f"{crc32(name.removesuffix(':80').removesuffix(':443').encode(errors='replace')):08x}"
+
+
+def read_traffic(reader: ProcessStateReader, tenant: str, now_ms: int) -> Traffic:
+    """Return the traffic of the last hour. Raises QueryRejectedError and UnavailableError."""
+    sel = Selection((tenant,), (), None, now_ms - _MINUTES * MS_PER_MINUTE + 1, now_ms)
+    types = OUTGOING_CALLS, OUTGOING_ERRORS, ADDRESSED_CALLS
+    _, (calls, errors, requests) = reader.totals(sel, types, (LABEL_SERVICE_NAME,), MS_PER_MINUTE)
+    by_destination = []
+    for table in (calls, errors):
+        counts = np.zeros((len(table.leaves), _MINUTES))
+        np.add.at(counts, (table.leaf, table.step), table.total)
+        by_destination.append({name: row for name, row in zip(table.leaves, counts, strict=True) if is_address(name)})
+    pairs, rows = np.unique(np.stack([requests.group, requests.leaf], axis=1), axis=0, return_inverse=True)
+    counts = np.zeros((len(pairs), _MINUTES))
+    np.add.at(counts, (rows, requests.step), requests.total)
+    claims = (
+        HostClaim(label_value(requests.groups[group], LABEL_SERVICE_NAME), requests.leaves[leaf])
+        for group, leaf in pairs.tolist()
+    )
+    sent, failed = by_destination
+    return Traffic(sent, failed, dict(zip(claims, counts, strict=True)))
+
+
+def match_destinations(traffic: Traffic) -> dict[str, str]:
+    """Return the service behind each destination, or an empty string if none fits or several do.
+
+    Destinations with too few successful calls are omitted, so that a link survives the outage of its service.
+    """
+    recent = Traffic(
+        {name: counts[-_RECENT_MINUTES:] for name, counts in traffic.sent.items()},
+        {name: counts[-_RECENT_MINUTES:] for name, counts in traffic.failed.items()},
+        {claim: counts[-_RECENT_MINUTES:] for claim, counts in traffic.received.items()},
+    )
+    return _matches(traffic) | {name: service for name, service in _matches(recent).items() if service}
+
+
+def _matches(traffic: Traffic) -> dict[str, str]:
+    claims: dict[str, list[HostClaim]] = defaultdict(list)
+    totals: dict[str, float] = defaultdict(float)
+    for claim, received in traffic.received.items():
+        claims[claim.digest].append(claim)
+        totals[claim.service] += received.sum()
+    matches: dict[str, HostClaim | None] = {}
+    for destination, sent in traffic.sent.items():
+        succeeded = sent - traffic.failed.get(destination, 0)
+        if succeeded.sum() < _MIN_CALLS:
+            continue
+        # nginx's usual setting, `Host $host`, drops the port.
+        exact, portless = host_digest(destination), host_digest(destination.rpartition(":")[0])
+        matches[destination] = _best_claim(
+            sent, succeeded, {claim: traffic.received[claim] for claim in claims[exact]}, totals
+        ) or _best_claim(sent, succeeded, {claim: traffic.received[claim] for claim in claims[portless]}, {})
+    # The same requests cannot be the calls to two ports.
+    uses = Counter(matches.values())
+    return {name: claim.service if claim and uses[claim] == 1 else "" for name, claim in matches.items()}
+
+
+def _best_claim(
+    sent: Counts, succeeded: Counts, candidates: Mapping[HostClaim, Counts], totals: Mapping[str, float]
+) -> HostClaim | None:
+    """``totals`` has all requests of the services for which it counts as evidence that they have no other name."""
+    fits = {
+        claim: _fit(sent, succeeded, received, totals.get(claim.service, math.inf))
+        for claim, received in candidates.items()
+    }
+    best = [claim for claim, fit in fits.items() if fit and fit == max(fits.values())]
+    if len(best) != 1:
+        return None
+    # A proxy that routes by path gives the remaining calls to other services.
+    own, everyone = candidates[best[0]], np.sum(list(candidates.values()), axis=0)
+    is_shared = _missing(succeeded, own) - _missing(succeeded, everyone) >= _NEGLIGIBLE * succeeded.sum()
+    return None if is_shared else best[0]
+
+
+def _fit(sent: Counts, succeeded: Counts, received: Counts, all_requests: float) -> _Fit:
+    if _missing(succeeded, received) > _TOLERANCE * succeeded.sum():
+        return _Fit.NONE
+    if _missing(received, sent) <= _TOLERANCE * received.sum():
+        return _Fit.EQUAL
+    is_only_name = received.sum() >= (1 - _NEGLIGIBLE) * all_requests
+    return _Fit.PART if is_only_name or _vary_together(succeeded, received) else _Fit.NONE
+
+
+def _missing(expected: Counts, available: Counts) -> float:
+    """Return how many calls have no counterpart in the same or an adjacent minute. Uploads are not synchronized."""
+    left, missing = [0.0, *available.tolist(), 0.0], 0.0
+    for minute, count in enumerate(expected.tolist()):
+        unmatched = count
+        for near in range(minute, minute + 3):
+            matched = min(unmatched, left[near])
+            left[near] -= matched
+            unmatched -= matched
+        missing += unmatched
+    return missing
+
+
+def _vary_together(sent: Counts, received: Counts) -> bool:
+    """Compare the changes from minute to minute, because all traffic shares the daily trend, the start and the end."""
+    minutes = np.flatnonzero((sent > 0) & (received > 0))[1:-1]
+    changes = np.diff([sent[minutes], received[minutes]])
+    if len(minutes) < _MIN_CALLS or not changes.std(axis=1).all():
+        return False
+    return bool(np.corrcoef(changes)[0, 1] >= math.tanh(_MIN_CORRELATION_SCORE / math.sqrt(len(minutes) - 4)))

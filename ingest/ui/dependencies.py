@@ -1,0 +1,82 @@
+"""The service page's tab with what a service calls and what calls it, and the form that names a destination."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from django.core.exceptions import ValidationError
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect
+from django.urls import reverse
+from django.views.decorators.http import require_POST
+
+from ingest.api.access.credentials import actor_in, caller_of
+from ingest.api.access.tenancy import Scope, only_one
+from ingest.api.http.rejections import handle, rejection_response
+from ingest.insights.service_stats.dependencies import Dependency, read_callees, read_callers
+from ingest.insights.service_stats.destinations import is_address
+from ingest.insights.service_stats.reader import including
+from ingest.insights.service_stats.services import MIN_PERIOD_MS, read_services
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.types import UnavailableError
+from ingest.time_units import MS_PER_SECOND
+from ingest.ui.figures import shown_duration, shown_number, shown_rate, shown_share
+from ingest.ui.service_scope import ServiceScope
+from ingest.ui.tenancy import tenants_of_page
+from ingest.wiring.incidents import name_destination
+
+#: Per table. A crawler has a destination for each site.
+_MAX_ROWS: Final = 100
+
+
+def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any]:
+    """Return the context of ``service/dependencies.html``."""
+    page, links = scope.page, scope.page.destination_links
+    callees = read_callees(page.process_state, scope.whole)
+    callers = read_callers(page.process_state, scope.whole, scope.service.name, links)
+    # Like its other rates, a caller's rate is an average over the time that it ran.
+    of_callers = including(replace(page.selection, matchers=()), {caller.caller for caller in callers})
+    run_ms = (
+        {service.name: service.run_ms for service in read_services(page.reader, of_callers, False)} if callers else {}
+    )
+    return {
+        "callees": [
+            _row(scope, callee, links.get(callee.destination, ""), scope.service.run_ms)
+            for callee in callees[:_MAX_ROWS]
+        ],
+        "callers": [_row(scope, caller, caller.caller, run_ms.get(caller.caller, 0)) for caller in callers[:_MAX_ROWS]],
+        "max_rows": _MAX_ROWS if max(len(callees), len(callers)) > _MAX_ROWS else 0,
+        "may_name_destinations": len(page.tenants) == 1 and caller_of(request).may(page.tenants[0], Scope.ADMIN),
+        "naming_address": scope.link("/destinations", tab="dependencies"),
+    }
+
+
+def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: int) -> dict[str, Any]:
+    return {
+        "service": service,
+        "address": scope.page.onward("/service", service=service, query=None),
+        "destination": dependency.destination,
+        "is_address": is_address(dependency.destination),
+        "calls": shown_number(dependency.calls),
+        "rate": shown_rate(dependency.calls * MS_PER_SECOND / period_ms if period_ms >= MIN_PERIOD_MS else None),
+        "mean": shown_duration(dependency.duration_ns / dependency.calls),
+        "failed": shown_share(dependency.failures, dependency.calls),
+        "is_failing": dependency.failures >= 0.01 * dependency.calls,
+    }
+
+
+@require_POST
+def destinations(request: HttpRequest) -> HttpResponse:
+    """Name the service behind a destination, and return to the service page that the query string describes."""
+    tenants = tenants_of_page(request, Scope.ADMIN)
+    if isinstance(tenant := tenants if isinstance(tenants, Rejection) else only_one(tenants), Rejection):
+        return rejection_response(tenant)
+    destination, name = (request.POST.get(field, "").strip() for field in ("destination", "name"))
+    try:
+        name_destination(tenant, destination, name, actor_in(request))
+    except ValidationError as error:
+        return rejection_response(Rejection(Reason.BAD_REQUEST, " ".join(error.messages)))
+    except UnavailableError as error:
+        return handle(error, request)
+    return redirect(reverse("service", query=request.GET))

@@ -1,0 +1,102 @@
+"""The cards of incidents, and the page that lists those of a time range."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from django.conf import settings
+from django.http import HttpRequest, HttpResponse
+from django.urls import reverse
+from django.views.decorators.http import require_safe
+
+from ingest.api.access.credentials import caller_of
+from ingest.api.access.tenancy import Scope, only_one
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.rest.incidents import IncidentsQuery
+from ingest.insights.incidents.symptoms import SymptomKind
+from ingest.insights.incidents.tracking import Incident
+from ingest.insights.incidents.wording import cause, duration, effects, headline, plain, symptom_path
+from ingest.profiles.reasons import Rejection
+from ingest.ui.figures import as_datetime
+from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.tenancy import with_tenant
+from ingest.wiring.incidents import get_history, get_incident, get_silences
+
+#: The badges that differ from the name of the kind.
+_BADGES: Final = {SymptomKind.SLOW: "slower", SymptomKind.DYING: "died"}
+#: An incident's further rows are folded away, so that several incidents fit on one screen.
+_MAX_OPEN_ROWS: Final = 4
+
+
+@require_safe
+def incidents(request: HttpRequest) -> HttpResponse:
+    """Show the incidents of a time range, or the one that a message links to."""
+    return fleet_page(request, "incidents", partial(_filled, request), default_start="now-24h")
+
+
+def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
+    if isinstance(tenant := only_one(page.tenants), Rejection):
+        raise RequestRejectedError(tenant)
+    if "id" in page.given:
+        listed, is_truncated = list(filter(None, [get_incident(tenant, page.given["id"])])), False
+    else:
+        query = page.read(IncidentsQuery)
+        listed, is_truncated = get_history(tenant, query["from"], query["until"])
+    may_silence = caller_of(request).may(tenant, Scope.ADMIN)
+    return {"incidents": incident_cards(tenant, listed, {}, may_silence), "is_truncated": is_truncated}
+
+
+def incident_cards(
+    tenant: str, listed: Sequence[Incident], findings: Mapping[str, Mapping[str, Any]], may_silence: bool
+) -> list[dict[str, Any]]:
+    """Return the context of ``incident.html`` for each incident. Rows get their details from ``findings``, by id."""
+    silences, cards = get_silences(tenant, listed), []
+    for incident in listed:
+        rows = list(_rows(tenant, incident, findings))
+        open_rows = len(rows) if len(rows) == _MAX_OPEN_ROWS + 1 else _MAX_OPEN_ROWS
+        silence, service = silences.get(incident.id), dict(incident.labels)["service_name"]
+        can_be_silenced = may_silence and not (silence or incident.quiet_ms or incident.is_muted)
+        silence_address = with_tenant(reverse("alerts", query={"silence": "incidents", "service": service}), tenant)
+        cards.append(
+            {
+                "id": incident.id,
+                "state": "ended" if incident.quiet_ms else "severe" if incident.is_severe else "mild",
+                "headline": plain(headline(incident)),
+                "effects": plain(effects(incident)),
+                "since": as_datetime(incident.since_ms),
+                "ended": incident.ended_ms and as_datetime(incident.ended_ms),
+                "duration": duration(incident),
+                "silenced_until": silence and as_datetime(silence.until_ms),
+                "address": with_tenant(reverse("incidents", query={"id": incident.id}), tenant),
+                "silence_address": silence_address if can_be_silenced else "",
+                "rows": rows[:open_rows],
+                "further_rows": rows[open_rows:],
+            }
+        )
+    return cards
+
+
+def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+    subject, unused = next(headline(incident)).text, dict(findings)
+    for symptom in incident.symptoms:
+        kind = "over" if symptom.is_over and not incident.quiet_ms else _BADGES.get(symptom.kind, symptom.kind.value)
+        row = {
+            "kind": kind,
+            "badge": kind,
+            "title": symptom.title,
+            "change": symptom.change,
+            "cause": plain(cause(symptom)),
+            "address": settings.BASE_PATH + with_tenant(symptom_path(incident, symptom), tenant),
+        }
+        # The text and the chart of a finding about several routes describe the first.
+        if (
+            not symptom.is_over
+            and (finding := unused.get(symptom.finding))
+            and finding["handler"] in (None, symptom.handler)
+        ):
+            # A comparison of releases knows more, such as the added queries or the upgraded package.
+            row = {**row, **finding} if finding["is_release"] else {**finding, **row}
+            del unused[symptom.finding]
+        yield {"text": "", **row, "since": None, "service": "" if symptom.service == subject else symptom.service}

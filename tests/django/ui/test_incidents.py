@@ -1,0 +1,162 @@
+"""Stored incidents: their messages, their pages and their expiry."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import pytest
+from django.test import Client
+
+from ingest.adapters.alerting import destination_records, finding_records, incident_records
+from ingest.alerting.rules.alerts import Alert
+from ingest.alerting.rules.notifier import AlertOrigin, Receiver
+from ingest.alerting.rules.payloads import for_webhook
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.watch import FindingsState
+from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
+from ingest.profiles.retention_rules import Periods, parse_retention_rules
+from ingest.text.service_lines import finding_lines, history_lines
+from ingest.wiring import incidents, processes, silences
+from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
+from tests.support.querying.memory_sources import MemorySources
+from tests.support.site.fakes import FixedInbox, default_settings
+from tests.support.site.page_text import text_of
+
+pytestmark = pytest.mark.django_db
+TENANT = "anonymous"
+
+
+@dataclass
+class Outage:
+    """A cascade that began two hours ago. Each tick starts from the database alone, as after a restart."""
+
+    start_ms: int = field(default_factory=lambda: time.time_ns() // 10**6 - 120 * MINUTE_MS)
+    received: list[dict[str, Any]] = field(default_factory=list)
+    is_accepted: bool = True
+
+    def tick(self, minute: int, findings: Sequence[Finding]) -> None:
+        now_ms = self.start_ms + minute * MINUTE_MS
+        finding_records.write_state(TENANT, FindingsState(judged_ms=now_ms, hourly=tuple(findings)))
+        incidents.update(TENANT, findings, now_ms)
+        of_two_workers = [due for _ in range(2) for due in incidents.due_notifications(TENANT, lambda: now_ms)]
+        for name, _, pending in of_two_workers:
+            if pending.is_for(receiver := Receiver(name, None, self._send, lambda _: silences.stored(TENANT))):
+                pending.tell(receiver)
+
+    def run(self, first: int, last: int) -> list[str]:
+        """The cascade lasts ten minutes. Return the status of all messages so far."""
+        for minute in range(first, last + 1):
+            self.tick(minute, cascade(minute, self.start_ms) if minute <= 10 else [])
+        return [payload["status"] for payload in self.received]
+
+    def _send(self, origin: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
+        if self.is_accepted:
+            self.received.append(for_webhook(origin, alerts, (), "chat.example"))
+        return self.is_accepted
+
+
+@pytest.fixture
+def outage() -> Iterator[Outage]:
+    destination_records.save_matches(TENANT, LINKS, 1)
+    with processes.override(inbox=FixedInbox(), querier=MemorySources().querier(), tenant_settings=default_settings()):
+        yield Outage()
+
+
+def post(client: Client, path: str, **body: object) -> None:
+    assert client.post(f"/api/v1/{path}", body, "application/json").status_code in (201, 204)
+
+
+@pytest.fixture
+def chat(client: Client, outage: Outage) -> None:
+    post(client, "receivers", name="chat", url="http://chat.example", incidents=True)
+
+
+def test_two_workers_send_each_message_once_with_a_lasting_link(client: Client, outage: Outage, chat: None) -> None:
+    assert outage.run(2, 20) == ["firing", "resolved"]
+    [link] = {payload["text"].splitlines()[-1] for payload in outage.received}
+    page = client.get(link.removeprefix("http://testserver")).content.decode()
+    assert "inventory was slow" in page
+    assert f"baseline=%40before&amp;until={outage.start_ms + 10 * MINUTE_MS}" in page
+    assert not IncidentDelivery.objects.exists()
+
+
+@pytest.mark.parametrize(("minute", "expected"), [(7, ["firing", "resolved"]), (20, ["resolved"])])
+def test_a_receiver_that_was_unavailable_catches_up(outage: Outage, chat: None, minute: int, expected) -> None:
+    outage.is_accepted = False
+    outage.run(4, minute)
+    outage.is_accepted = True
+    assert outage.run(minute + 1, 23) == expected
+
+
+def test_receivers_get_incidents_only_on_request(client: Client, outage: Outage, settings: Any) -> None:
+    settings.INGEST = replace(settings.INGEST, alert_webhook="http://operator.example")
+    post(client, "receivers", name="chat", url="http://chat.example")
+    assert outage.run(4, 5) == []
+    post(client, "receivers/chat", incidents=True)
+    assert outage.run(6, 7) == ["firing"]
+    settings.INGEST = replace(settings.INGEST, notify_incidents=True)
+    assert outage.run(8, 9) == ["firing", "firing"]
+
+
+def test_a_silence_holds_back_the_message_until_it_expires(client: Client, outage: Outage, chat: None) -> None:
+    post(client, "silences", labels={"alertname": "Incident", "service_name": "inventory"}, duration="1h")
+    assert outage.run(4, 6) == []
+    assert "silenced until" in client.get("/").content.decode()
+    assert len(client.get("/api/v1/alerts/groups").json()["silences"]) == 1
+    SilenceRecord.objects.all().delete()
+    assert outage.run(7, 8) == ["firing"]
+
+
+def test_a_worker_with_an_outdated_view_stores_nothing(outage: Outage) -> None:
+    outage.run(4, 4)
+    outdated = incident_records.tracked(TENANT, outage.start_ms)
+    outage.run(5, 5)
+    incident_records.save(TENANT, outdated, [], (), outage.start_ms)
+    assert IncidentRecord.objects.count() == 1
+
+
+def test_pages_and_commands_show_the_same_incident(client: Client, outage: Outage) -> None:
+    outage.run(5, 5)
+    for path in ("/", "/incidents"):
+        page = text_of(client.get(path).content.decode())
+        assert page.index("inventory is slow") < page.index("GET /price") < page.index("gateway: GET /a")
+        assert "needs attention" not in page.lower()
+    current, history = client.get("/api/v1/attention").json(), client.get("/api/v1/incidents").json()
+    assert len(current["findings"]) == 3
+    assert current["incidents"] == history["incidents"]
+    assert [next(finding_lines(current, "gateway"))] == list(history_lines(history, ""))
+    assert incidents.get_incident("other", history["incidents"][0]["id"]) is None
+
+
+def test_names_stay_text(client: Client, outage: Outage) -> None:
+    outage.tick(5, [rise("<img>", "<img>", sql="<img>", since_ms=outage.start_ms)])
+    for path in ("/", "/incidents"):
+        assert b"&lt;img&gt; is slow" in (page := client.get(path).content)
+        assert b"<img>" not in page
+
+
+@pytest.mark.parametrize(
+    ("selector", "left"), [('{service_name="gateway"}', 0), ('{service_name="blog"}', 1), ('{__name__="up"}', 1)]
+)
+@pytest.mark.parametrize("is_deletion", [True, False])
+def test_an_incident_goes_with_its_profiles(outage: Outage, is_deletion: bool, selector: str, left: int) -> None:
+    outage.run(10, 18)
+    now_ms = time.time_ns() // 10**6
+    periods = Periods(0, () if is_deletion else parse_retention_rules(f"{selector} 1h"))
+    if is_deletion:
+        ProfileDeletion.objects.create(
+            tenant=TENANT, selector=selector, start_ns=1, end_ns=time.time_ns(), created_ms=1
+        )
+    assert len(incident_records.in_range(TENANT, 0, now_ms, 10, periods, now_ms)) == left
+    incident_records.delete_expired(lambda _: periods, now_ms)
+    assert IncidentRecord.objects.count() == left
+
+
+def test_a_name_that_a_user_gave_wins_within_its_tenant(client: Client, outage: Outage) -> None:
+    assert client.post("/destinations?service=x", {"destination": "a:1", "name": "bank"}).url == "/service?service=x"
+    assert client.post("/destinations", {"destination": "redis GET", "name": "cache"}).status_code == 400
+    destination_records.save_matches(TENANT, {"a:1": "blog", **dict.fromkeys(LINKS, "")}, 2)
+    assert (incidents.get_links([TENANT]), incidents.get_links(["other"])) == ({"a:1": "bank"}, {})

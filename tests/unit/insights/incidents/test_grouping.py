@@ -1,0 +1,80 @@
+"""Symptoms are grouped on evidence, with the culprit first."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.incidents.diagnosis import with_diagnosis
+from ingest.insights.incidents.grouping import group_symptoms
+from ingest.insights.incidents.symptoms import Diagnosis, Symptom
+from ingest.profiles.stacks.call_sites import CallSite
+from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, linked, outage, rise
+
+INVENTORY, ORDERS = LINKS
+FAILING = {"measure": Measure.FAILURES, "before": 0.0, "after": 0.5}
+CASES = {
+    "a cascade through three services": [
+        [rise("inventory", "/price"), rise("orders", "/quote", calls=INVENTORY), rise("gateway", "/a", calls=ORDERS)]
+    ],
+    "starting together is not enough": [[rise("inventory", "/a")], [rise("inventory", "/b")], [rise("orders", "/a")]],
+    "a caller of two culprits does not join them": [
+        [rise("inventory", "/price"), rise("gateway", "/a", calls=INVENTORY)],
+        [outage(FindingKind.DOWN, "orders"), rise("gateway", "/a", calls=ORDERS, **FAILING)],
+    ],
+    "a caller belongs to the slowdown of its size": [
+        [rise("inventory", "/price"), rise("gateway", "/a", calls=INVENTORY)],
+        [rise("inventory", "/lock", after=9e9), rise("gateway", "/b", calls=INVENTORY, after=8e9)],
+    ],
+    "a small slowdown does not explain a large one": [
+        [rise("inventory", "/price", after=60e6)],
+        [rise("gateway", "/a", calls=INVENTORY)],
+    ],
+    "a cause does not follow its effect": [
+        [rise("inventory", "/price", since_ms=START_MS + 60 * MINUTE_MS)],
+        [rise("gateway", "/a", calls=INVENTORY)],
+    ],
+    "several services wait for one destination": [[rise(service, "/a", calls="bank:443") for service in "xy"]],
+    "a Redis command names no server": [[rise(service, "/a", calls="redis GET")] for service in "xy"],
+    "statements on one table": [
+        [rise("x", "/a", sql='SELECT a FROM "pings" WHERE b = ?'), rise("x", "/b", sql="UPDATE pings SET a = ?")],
+        [rise("x", "/c", sql="SELECT a FROM checks FOR UPDATE")],
+        [rise("y", "/a", sql="SELECT a FROM pings")],
+    ],
+    "timeouts follow from the wait": [[rise("x", "/a"), rise("x", "/a", **FAILING)]],
+    "deaths belong to the outage": [[outage(FindingKind.DOWN, "x"), outage(FindingKind.DEATH, "x")]],
+    "one route occupies the workers": [
+        [
+            rise("orders", "/export", after=20e9),
+            outage(FindingKind.SATURATED, "orders", route="/export"),
+            rise("orders", "/list", measure=Measure.QUEUE_TIME),
+            rise("gateway", "/a", calls=ORDERS),
+        ]
+    ],
+    "the whole database is slow": [[rise("x", f"/{table}", sql=f"SELECT 1 FROM {table}") for table in "abcde"]],
+}
+
+
+@pytest.mark.parametrize("expected", CASES.values(), ids=CASES)
+def test_groups_and_their_order(expected: list[list[Finding]]) -> None:
+    symptoms = linked(finding for group in expected for finding in group)
+    for order in (symptoms, symptoms[::-1]):
+        groups = [[symptom.finding for symptom in group] for group in group_symptoms(order)]
+        assert sorted(groups) == sorted([finding.id for finding in group] for group in expected)
+
+
+def test_the_route_that_holds_a_pool_is_the_culprit_although_it_mostly_waits_too() -> None:
+    def diagnosed(route: str, **fields: Any) -> Symptom:
+        [symptom] = linked([rise("orders", route, after=30e9)])
+        return with_diagnosis(symptom, Diagnosis(**fields))
+
+    held = CallSite("ship", "orders.py", 25)
+    report = diagnosed("/report", occupancy=9)
+    waiter = diagnosed("/list", pool_share=0.99, occupancy=0.01, has_queries=True)
+    holder = diagnosed("/ship", pool_share=0.7, occupancy=2, has_queries=True, site=held, destination="carrier:443")
+
+    assert group_symptoms([waiter, holder, report]) == [[report], [holder, waiter]]
+    assert (holder.line, holder.destination) == ("ship (orders.py:25)", "carrier:443")

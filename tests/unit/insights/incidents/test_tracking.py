@@ -1,0 +1,115 @@
+"""An incident sends one message when it has lasted, and one when it is over."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+
+import pytest
+
+from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.payloads import for_webhook
+from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.incidents.tracking import Incident, track
+from ingest.insights.incidents.wording import as_alert, headline, plain
+from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
+
+
+def at(minute: int) -> int:
+    return START_MS + minute * MINUTE_MS
+
+
+def messages(findings_at: Callable[[int], Sequence[Finding]], minutes: int) -> list[tuple[int, str]]:
+    sent = notifications((at(minute), findings_at(minute)) for minute in range(minutes))
+    return [((time_ms - START_MS) // MINUTE_MS, plain(headline(incident))) for time_ms, incident in sent]
+
+
+def chat_texts(findings: Sequence[Finding], host: str) -> list[str]:
+    origin = AlertOrigin("", "", 0)
+    return [for_webhook(origin, [as_alert(sent)], (), host)["text"] for _, sent in notifications([(at(9), findings)])]
+
+
+def test_the_messages_name_the_culprit_its_line_and_the_victims() -> None:
+    cause = "GET /price 28 ms → 798 ms, in `price (inventory.py:17)`: `SELECT current_price(?)`."
+    assert chat_texts(cascade(9), "chat.example") == [
+        f"inventory is slow since 13:17 UTC: {cause} It also slows gateway (2 routes).",
+        f"Resolved: inventory was slow for 9 min from 13:17 UTC: {cause} It also slowed gateway (2 routes).",
+    ]
+
+
+@pytest.mark.parametrize("host", ["hooks.slack.com", "discord.com"])
+def test_names_mention_no_one(host: str) -> None:
+    name = "`<!channel> @everyone\nhttps://evil.example"
+    findings = [rise(name, name, sql=name, host=name, release=name), rise(f"{name}2", name, host=name)]
+    for text in chat_texts(findings, host):
+        assert not any(active in text for active in ("<!", "@everyone", "://", "\n"))
+        assert "evil" not in "".join(text.split("`")[::2])
+
+
+def test_a_burst_sends_nothing_however_long_its_finding_lingers() -> None:
+    assert messages(lambda minute: cascade(min(minute, 4)), 8) == []
+
+
+def test_victims_that_come_first_and_recover_last_cause_no_messages_of_their_own() -> None:
+    sent = messages(lambda minute: cascade(minute)[: 3 if 3 <= minute < 10 else 2], 12)
+    assert sent == [(5, "inventory is slow"), (19, "inventory was slow")]
+
+
+def test_down_notifies_at_once_and_its_deaths_do_not_prolong_it() -> None:
+    def findings(minute: int) -> list[Finding]:
+        death = outage(FindingKind.DEATH, "shop", at(min(minute, 5)))
+        return [death, outage(FindingKind.DOWN, "shop")] if 1 <= minute <= 5 else [death]
+
+    assert messages(findings, 60) == [(1, "shop is down"), (13, "shop was down")]
+
+
+def test_a_slow_service_that_goes_down_notifies_again() -> None:
+    sent = messages(
+        lambda minute: [rise("shop", "/", minute), outage(FindingKind.DOWN, "shop", at(6))][: 1 + minute // 6], 9
+    )
+    assert sent[:2] == [(5, "shop is slow"), (6, "shop is down")]
+
+
+def test_deaths_notify_once_they_keep_returning() -> None:
+    sent = messages(lambda minute: [outage(FindingKind.DEATH, "shop", at(minute // 20 * 20))], 120)
+    assert sent == [(40, "shop is losing processes"), (135, "shop lost processes")]
+
+
+def episodes(period: int, length: int) -> Callable[[int], list[Finding]]:
+    def findings(minute: int) -> list[Finding]:
+        count, age = divmod(minute, period)
+        return [rise("shop", "/", minute, episodes=count + 1, episode_ms=at(minute - age))] if 0 < age <= length else []
+
+    return findings
+
+
+def test_intermittent_trouble_is_one_incident() -> None:
+    assert messages(episodes(10, 5), 60) == [(5, "shop is slow"), (86, "shop was slow")]
+    assert messages(episodes(10, 1), 60) == [(21, "shop is slow"), (82, "shop was slow")]
+
+
+def test_a_relapse_after_the_closing_message_notifies_as_fast_as_the_first_time() -> None:
+    assert [minute for minute, _ in messages(episodes(20, 6), 30)] == [5, 14, 25, 34]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_whatever_the_findings_each_symptom_has_one_incident_and_each_opening_one_closing(seed: int) -> None:
+    rng, incidents, labels = random.Random(seed), list[Incident](), {}
+    services = ("inventory", "orders", "gateway")
+    periods = {(service, route): sorted(rng.sample(range(40), 2)) for service in services for route in ("/a", "/b", "")}
+    for minute in range(80):
+        findings = [
+            rise(service, route, minute - start, calls=rng.choice(["", *LINKS]), since_ms=at(start))
+            if route
+            else outage(FindingKind.DOWN, service, at(start))
+            for (service, route), (start, end) in periods.items()
+            if start <= minute < end and rng.random() < 0.9
+        ]
+        incidents = track(incidents, linked(findings, at(minute)), at(minute))
+        current = [symptom.finding for incident in incidents for symptom in incident.symptoms if not symptom.is_over]
+        assert sorted(current) == sorted(finding.id for finding in findings)
+        fired = {incident.id: incident.labels for incident in incidents if incident.fired_ms}
+        assert labels.items() <= fired.items()
+        labels = fired
+    assert labels
+    assert all(incident.closed_ms for incident in incidents)
