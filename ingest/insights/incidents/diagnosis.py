@@ -40,6 +40,8 @@ from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 _POOL_WAIT: Final = re.compile(
     r"(?:sqlalchemy/pool/impl|psycopg_pool/pool\w*|(?:asyncpg|aiomysql)/pool)\.py .*\b(?:_do_get|getconn|_acquire)$"
 )
+#: A diagnosis describes the last minutes of a symptom.
+_WINDOW_MS: Final = 4 * MS_PER_MINUTE
 #: Per tick. The other symptoms keep their last diagnosis until a later one.
 _MAX_READS: Final = 10
 
@@ -92,10 +94,12 @@ def with_diagnosis(symptom: Symptom, diagnosis: Diagnosis) -> Symptom:
 def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int) -> Diagnosis:
     handler, end_ms = symptom.handler, symptom.last_ms
     matchers = Matcher(LABEL_SERVICE_NAME, "=", symptom.service), *(handler.exact_matchers if handler else ())
-    sel = Selection((tenant,), matchers, None, min(max(symptom.episode_ms, end_ms - ONSET_MS), end_ms), end_ms)
+    sel = Selection((tenant,), matchers, None, min(max(symptom.episode_ms, end_ms - _WINDOW_MS), end_ms), end_ms)
     # A call that hangs has not reported its statement or destination yet, but earlier calls of its line have.
-    longer = dataclasses.replace(sel, start_ms=sel.start_ms - ONSET_MS)
-    labels = _read_labels(reader, dataclasses.replace(longer, profile_type=CALLS if symptom.evidence else RESIDENT))
+    onset = dataclasses.replace(
+        sel, start_ms=symptom.episode_ms - ONSET_MS, end_ms=min(end_ms, symptom.episode_ms + ONSET_MS)
+    )
+    labels = _read_labels(reader, dataclasses.replace(onset, profile_type=CALLS if symptom.evidence else RESIDENT))
     if handler is None or symptom.kind in (SymptomKind.QUEUED, SymptomKind.DYING):
         return Diagnosis(read_ms=now_ms, labels=labels)
     if symptom.kind is SymptomKind.FAILING:
@@ -104,8 +108,8 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
     for stack in stacks:
         by_line[stack.stack.site] += 0 if _is_in_pool(stack) else stack.value
     site = max(by_line, key=by_line.__getitem__, default=None)
-    calls, queries, outgoing = reader.rows(sel, (CALLS, QUERIES, OUTGOING_CALLS), (), ONSET_MS + 1)
-    destination = _operation_at(site, reader.profile(longer, OUTGOING_DURATION))
+    calls, queries, outgoing = reader.rows(sel, (CALLS, QUERIES, OUTGOING_CALLS), (), _WINDOW_MS + 1)
+    destination = _operation_at(site, reader.profile(onset, OUTGOING_DURATION))
     sent = sum(row.total for row in outgoing if row.leaf == (symptom.destination or destination))
     return Diagnosis(
         read_ms=now_ms,
@@ -116,7 +120,7 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
         fan_out=max(1, sent) / max(1, sum(row.total for row in calls)),
         site=site,
         destination=destination,
-        statement=_operation_at(site, reader.profile(longer, QUERY_DURATION)),
+        statement=_operation_at(site, reader.profile(onset, QUERY_DURATION)),
     )
 
 

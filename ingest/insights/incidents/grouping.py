@@ -109,16 +109,16 @@ def _may_share_queue(left: Symptom, right: Symptom) -> bool:
 
 
 def _mismatch(caller: Symptom, callee: Symptom) -> float:
-    """Return how badly a callee's symptom fits that of its caller: 0 is best, and infinity rules it out."""
+    """Return how badly a callee's symptom fits that of its caller. Infinity rules it out."""
     if callee.kind is SymptomKind.DOWN:
-        return 0.0
+        return -1.0
     if callee.is_of_task or callee.kind is SymptomKind.LIMIT:
         return math.inf
     if caller.kind is SymptomKind.SLOW and callee.kind in (SymptomKind.SLOW, SymptomKind.QUEUED):
         explained = callee.added * caller.diagnosis.fan_out / max(caller.added, 1.0)
         return abs(math.log(explained)) if explained >= MIN_EXPLAINED else math.inf
     if caller.kind is callee.kind:
-        return 0.0
+        return abs(caller.added - callee.added)  # fractions of failed calls, or 0
     if callee.kind is SymptomKind.SATURATED:
         return _UNMEASURED
     # Slow calls make the caller time out, and failures make it retry.

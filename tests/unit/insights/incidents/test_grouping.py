@@ -29,6 +29,13 @@ CASES = {
         [rise("inventory", "/price"), rise("gateway", "/a", calls=INVENTORY)],
         [rise("inventory", "/lock", after=9e9), rise("gateway", "/b", calls=INVENTORY, after=8e9)],
     ],
+    "and to the failures of its rate": [
+        [
+            rise("orders", route, **FAILING | {"after": rate}),
+            rise("gateway", route, calls=ORDERS, **FAILING | {"after": rate}),
+        ]
+        for route, rate in (("/x", 0.3), ("/y", 0.9))
+    ],
     "a small slowdown does not explain a large one": [
         [rise("inventory", "/price", after=60e6)],
         [rise("gateway", "/a", calls=INVENTORY)],
