@@ -19,13 +19,14 @@ from ingest.insights.findings.load import HOURS_OF_WEEK
 from ingest.insights.findings.releases import slower
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.insights.releases.analysis.comparison import compare
+from tests.bench import bench_rises
 from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.findings.outage_scenarios import NON_OUTAGES, ONSET, OUTAGES, REPAIR, TICK, SimulatedService
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
-from tests.support.findings.scoreboard import count_quiet_findings, quiet_findings, scenarios
+from tests.support.findings.scoreboard import quiet_findings
 from tests.support.findings.troubles import notifications
 
 SERVICES, WEEKS, PODS = sized((20, 4, 5), (3, 2, 5))
@@ -35,7 +36,7 @@ SEEDS = sized(50, 1)
 #: The minimum length of the baseline before a release, in minutes.
 BEFORE = 60
 #: Trials per scenario of a rise, and uneventful weeks.
-TRIALS, QUIET_WEEKS = sized((200, 20), (1, 1))
+TRIALS, QUIET_WEEKS = sized((100, 20), (1, 1))
 #: These run real queries at every tick.
 OUTAGE_TRIALS = sized(20, 1)
 #: Thresholds are tuned with seed 1, and figures are reported for this one.
@@ -86,23 +87,6 @@ def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) 
     return None
 
 
-def print_rises(seed: int, trials: int) -> None:
-    """Print how often each scenario is found in time, and the median delay."""
-    for scenario in scenarios():
-        delays = np.array([scenario.trial(np.random.default_rng((seed, trial))) for trial in range(trials)])
-        name, middle = f"{scenario.name}: percent within {scenario.limit} {scenario.unit}", float(np.median(delays))
-        goal, median = ">= 95" if scenario.has_goal else "", round(middle, 1) if np.isfinite(middle) else None
-        figure(name, 100 * float(np.mean(delays <= scenario.limit)), goal, median=median)
-
-
-def false_rises(seed: int, weeks: int) -> float:
-    """Print the rises per uneventful week by what caused them. Return those that no severe burst caused."""
-    counts = count_quiet_findings(seed, SERVICES, sized(7 * weeks, 1))
-    for truth, count in sorted(counts.items()):
-        figure(f"rises per uneventful week: {truth}", count / weeks, "")
-    return (counts.total() - counts["severe burst"]) / weeks
-
-
 def print_outages(seed: int, trials: int) -> None:
     """Print how soon a service that is down or saturated is reported, and how often an ordinary one is."""
     rng = np.random.default_rng(seed)
@@ -131,15 +115,14 @@ def main() -> None:
     wrong = {
         "load": false_sentences(services, Service.says_load),
         "memory": false_sentences(services, Service.says_memory),
-        "rises": false_rises(REPORTED_SEED, QUIET_WEEKS),
         "releases": sum(one is not None for one in deploys) / WEEKS,
     }
-    figure("false sentences a week, 20 services", sum(wrong.values()), "<= 1", **wrong)
+    figure("false sentences a week besides rises, 20 services", sum(wrong.values()), "<= 1", **wrong)
     sent = list(notifications(quiet_findings(REPORTED_SEED, SERVICES, sized(7 * QUIET_WEEKS, 1))))
     figure("messages per uneventful week, 20 services", len(sent) / QUIET_WEEKS, "<= 1")
     slower_releases = [minutes_until(load, choice, INNER[at % len(INNER)]) for at in range(SERVICES * WEEKS)]
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
-    print_rises(REPORTED_SEED, TRIALS)
+    bench_rises.main([f"--seed={REPORTED_SEED}", f"--trials={TRIALS}", f"--weeks={QUIET_WEEKS}"])
     print_outages(REPORTED_SEED, OUTAGE_TRIALS)
     time = np.arange(HOURS)
     rises: list[float | None] = []

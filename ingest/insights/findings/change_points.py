@@ -99,7 +99,7 @@ def _likeliest_rise(
     for _ in range(_MAX_ITERATIONS):
         scores = usual.scores(steps, level)
         start, evidence = strongest_suffix(_limited(scores, pattern))
-        if start == 0 or evidence < pattern.min_evidence / (1 if pattern.ignores_burst else 2):
+        if start == 0 or evidence < (pattern.min_evidence if pattern.ignores_burst else CLEAR_SCORE):
             return None
         if point is not None and len(point.since) == len(steps) - start:
             break

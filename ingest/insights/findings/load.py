@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping
 from itertools import product
 from typing import Final, NamedTuple
@@ -10,18 +9,12 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.findings.briefs import ARROW
+from ingest.insights.findings.change_points import find_rise
 from ingest.insights.findings.findings import Finding, FindingKind, Sparkline, difference, explore
 from ingest.insights.findings.hours import HourlyProfiles, Hours, drawn
 from ingest.insights.findings.releases import slower
-from ingest.insights.findings.thresholds import (
-    CLEAR_HOURS,
-    MIN_CORES,
-    MIN_POINTS,
-    MIN_WEEKS,
-    MORE_THAN_USUAL,
-    SIMILAR_HOURS_FACTOR,
-    WEEKS,
-)
+from ingest.insights.findings.series import StepTotals, UsualAmount
+from ingest.insights.findings.thresholds import MIN_LOAD_RISE, MIN_POINTS, MIN_WEEKS, OUTLYING, WEEKS
 from ingest.insights.releases.analysis.summary import sentence
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -32,8 +25,9 @@ from ingest.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24
-#: Converts a median absolute deviation to the standard deviation of normally distributed noise.
-_DEVIATION: Final = 1.4826
+#: A finding describes the first of these windows in which the load is high.
+_WINDOW_HOURS: Final = (_HOURS_OF_DAY // 2, _HOURS_OF_DAY)
+_MIN_RATIO_RISE: Final = MIN_LOAD_RISE._replace(added=0)
 #: Maximum number of services whose full history is read per check. The services furthest above their usual CPU usage
 #: are chosen.
 _MAX_READ: Final = 50
@@ -56,35 +50,34 @@ def unusual(cores: Hours) -> UnusualLoad | None:
     Returns None if the load is normal or there is too little data.
 
     ``cores`` is the hourly CPU usage in the current week and the ``WEEKS`` preceding weeks. The baseline for each hour
-    of the week is the median of the preceding weeks. The more those weeks deviate from the baseline, the larger an
-    increase must be to count. Hours are weighted by their baseline, so that the idle hours around a nightly job do not
-    dilute an increase in that job's load.
+    of the week is the median of the preceding weeks. The series that must have risen is the ratio of the usage to that
+    baseline, in steps of half a day, because adjacent hours vary together.
     """
     weeks = cores.reshape(WEEKS + 1, HOURS_OF_WEEK)
     is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= MIN_WEEKS
+    if 2 * is_known.sum() < HOURS_OF_WEEK:
+        return None
     usual = np.full(HOURS_OF_WEEK, np.nan)
-    if is_known.any():
-        usual[is_known] = np.nanmedian(weeks[:-1, is_known], axis=0)
-    weights = np.maximum(usual, MIN_CORES)
-    weighted = np.log(np.maximum(weeks, MIN_CORES) / weights) * weights
-    for hours, clear in CLEAR_HOURS.items():
-        of_window = weights.reshape(-1, hours)
-        increases = weighted.reshape(WEEKS + 1, -1, hours).sum(axis=2) / of_window.sum(axis=1)
-        if np.isnan(increases[-1, -1]) or (~np.isnan(increases[:-1])).sum() < MIN_WEEKS * len(of_window) // 2:
-            continue
-        # A window whose load is concentrated in a few hours is noisier, so it is compared only with similar windows.
-        busy_hours = of_window.sum(axis=1) ** 2 / (of_window**2).sum(axis=1)
-        earlier = increases[:-1, busy_hours <= SIMILAR_HOURS_FACTOR * busy_hours[-1]]
-        earlier = earlier[~np.isnan(earlier)]
-        # Correct the spread: each earlier week contributes to its own baseline, and the baseline is itself an estimate.
-        spread = (
-            _DEVIATION * np.median(np.abs(earlier)) * math.sqrt((WEEKS + 1) / (WEEKS - 1)) if len(earlier) else np.inf
-        )
-        found = UnusualLoad(hours, float(cores[-hours:].mean()), float(usual[-hours:].mean()))
-        is_more = increases[-1, -1] > max(math.log1p(MORE_THAN_USUAL), clear * spread)
-        if is_more and found.cores - found.usually >= MIN_CORES:
-            return found
-    return None
+    usual[is_known] = np.nanmedian(weeks[:-1, is_known], axis=0)
+    loads = (UnusualLoad(hours, float(cores[-hours:].mean()), float(usual[-hours:].mean())) for hours in _WINDOW_HOURS)
+    load = next((load for load in loads if load.cores >= MIN_LOAD_RISE.above(load.usually)), None)
+    return load if load and find_rise(_ratios(cores, usual), UsualAmount, _MIN_RATIO_RISE, OUTLYING) else None
+
+
+def _ratios(cores: Hours, usual: Hours) -> StepTotals:
+    """Return the usage in percent of the baseline.
+
+    A step's busy hours take the place of calls: a load that is concentrated in one hour is noisier than an even one.
+    Idle steps are dropped, so that they neither hide nor dilute the growth of a nightly job.
+    """
+    actual, expected = (
+        np.maximum(hours, MIN_LOAD_RISE.added).reshape(-1, _WINDOW_HOURS[0])
+        for hours in (cores, np.tile(usual, WEEKS + 1))
+    )
+    is_active = np.maximum(actual, expected).max(axis=1) > MIN_LOAD_RISE.added
+    busy_hours = np.where(is_active, expected.sum(axis=1) ** 2 / (expected**2).sum(axis=1), 0)
+    percent = 100 * actual.sum(axis=1) / expected.sum(axis=1)
+    return StepTotals.regular(0, _WINDOW_HOURS[0] * MS_PER_HOUR, busy_hours, busy_hours * percent)
 
 
 def judge_load(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> Iterator[Finding]:
@@ -100,14 +93,15 @@ def judge_load(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, H
 
 def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> list[str]:
     """Preselect the services whose recent load clearly exceeds the median of earlier weeks."""
-    ends = [(week * HOURS_OF_WEEK + max(CLEAR_HOURS), week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
+    ends = [(week * HOURS_OF_WEEK + max(_WINDOW_HOURS), week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
     weeks = [profiles.earlier(one, first, last) for first, last in ends]
     more: dict[str, float] = {}
-    for (service, of_day), hours in product(cores.items(), CLEAR_HOURS):
+    for (service, of_day), hours in product(cores.items(), _WINDOW_HOURS):
         earlier = np.array([week[service][-hours:].mean() for week in weeks if service in week])
         earlier = earlier[~np.isnan(earlier)]
         now = of_day[-hours:].mean()
-        if len(earlier) >= MIN_WEEKS and now > (usual := np.median(earlier)) * (1 + MORE_THAN_USUAL / 2) + MIN_CORES:
+        usual = np.median(earlier) if len(earlier) >= MIN_WEEKS else np.inf
+        if now > usual * (1 + MIN_LOAD_RISE.factor) / 2 + MIN_LOAD_RISE.added:
             more[service] = max(more.get(service, 0), now - usual)
     return sorted(more, key=lambda service: -more[service])[:_MAX_READ]
 

@@ -17,7 +17,7 @@ from ingest.insights.findings.call_series import measure_types
 from ingest.insights.findings.findings import DestinationShare
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.rise_tracking import Rise
-from ingest.insights.findings.thresholds import MIN_RISES
+from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES
 from ingest.insights.releases.analysis.call_changes import Cause
 from ingest.insights.releases.analysis.code_lines import (
     PathValues,
@@ -54,8 +54,9 @@ class RiseExplainer:
             return rise
         calls, totals = self._by_release(self._after)
         release = max(calls, key=lambda name: totals[name] - rise.before * calls[name], default="")
-        # The minute before the start may have the first few calls of the rise.
-        end_ms = max(self._before.start_ms, self._after.start_ms - MS_PER_MINUTE - 1)
+        # The start is an estimate, and a rough one if the rise is small.
+        margin_ms = MS_PER_MINUTE if rise.is_severe else BURST_MS
+        end_ms = max(self._before.start_ms + MS_PER_MINUTE, self._after.start_ms - margin_ms) - 1
         calls, totals = self._by_release(dataclasses.replace(self._before, end_ms=end_ms))
         was_usual = totals[release] < MIN_RISES[rise.measure].above(rise.before) * calls[release]
         return replace(rise, release=release, is_deploy=bool(release and calls.keys() - {release} and not was_usual))

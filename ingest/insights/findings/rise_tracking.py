@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -44,6 +45,8 @@ from ingest.insights.findings.thresholds import (
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+
+_SUSPECT: Final = SUDDEN._replace(min_evidence=CLEAR_SCORE)
 
 #: Returns how many calls of a period took at least some nanoseconds, or None if only their mean is known.
 SlowCallCounter = Callable[[Period, float], float | None]
@@ -125,14 +128,17 @@ class RiseTracker:
 
     def is_suspect(self) -> bool:
         """Return whether a severe rise seems to begin, so that a few more calls could decide it."""
-        if not may_have_risen(self._steps, self._severe_mean._replace(added=self._severe_mean.added / 2)):
-            return False
-        size = RiseSize(self._severe_mean.factor, max(self._severe_mean.added / 2, self._ordinary_wait_ns(self._steps)))
-        steps, pattern = self._steps, SUDDEN._replace(min_evidence=CLEAR_SCORE)
-        if (point := find_rise(steps, self._model, size, pattern)) is None:
+        size = RiseSize(self._severe_mean.factor, self._severe_mean.added / 2)
+        if (point := self._change_point(self._steps, size, _SUSPECT)) is None:
             return False
         is_fresh = self.now_ms - point.since.period[0] < BURST_MS
         return is_fresh and bool(point.since.calls.sum() >= MIN_BAD_CALLS and (point.scores > 0).sum() > 1)
+
+    def may_be_ending(self, rise: Rise) -> bool:
+        """Return whether the latest calls of a severe rise are usual ones, so that a few more could end it."""
+        latest = self.recent[self.recent.ends > self.now_ms - MS_PER_MINUTE][-1:]
+        is_open = rise.is_severe and not rise.is_over and len(rise.episodes) < INTERMITTENT_EPISODES
+        return is_open and len(latest) > 0 and latest.mean < self._severe_mean.above(rise.before) < rise.after
 
     @property
     def _model(self) -> type[UsualLevel]:
@@ -169,15 +175,20 @@ class RiseTracker:
                 tests.insert(1, (MIN_RUN_RISE, UNPRECEDENTED))
             yield from filter(None, (self._rise(steps, *test) for test in tests))
         # A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour.
-        if len(history) and len(recent) > MIN_BAD_CALLS and median(recent.means) >= size.above(median(history.means)):
+        has_hours = len(history) and recent.calls.sum() >= 2 * MAX_INDEPENDENT_CALLS
+        if has_hours and median(recent.means) >= size.above(median(history.means)):
             half = len(recent) // 2
             hours = history + recent[:half].summed() + recent[half:].summed()
             if rise := self._rise(hours, size._replace(factor=max(size.factor, MIN_RUN_RISE.factor)), HOURLY):
                 yield replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
 
+    def _change_point(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> ChangePoint | None:
+        if self.measure is Measure.QUEUE_TIME and may_have_risen(steps, size):
+            size = size._replace(added=max(size.added, self._ordinary_wait_ns(steps)))
+        return find_rise(steps, self._model, size, pattern)
+
     def _rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
-        size = size._replace(added=max(size.added, self._ordinary_wait_ns(steps)))
-        if (point := find_rise(steps, self._model, size, pattern)) is None:
+        if (point := self._change_point(steps, size, pattern)) is None:
             return None
         if pattern.ignores_burst and self._is_warm_up(point):
             return None
@@ -210,8 +221,6 @@ class RiseTracker:
 
     def _ordinary_wait_ns(self, steps: StepTotals) -> float:
         """Return how far a queue's wait grows by chance. One wait causes the next, which the model does not know."""
-        if self.measure is not Measure.QUEUE_TIME:
-            return 0.0
         means = np.sort((self.history if len(self.history) > 10 else steps.lowest_quarter).means)
         low, high = means[len(means) // 10], means[-1 - len(means) // 10]
         return float((MIN_RISES[self.measure].factor - 1) * high + QUEUE_SPREADS * (high - low))
@@ -302,7 +311,9 @@ class RiseTracker:
         if 2 * high.mean < rise.before + MIN_RISES[self.measure].above(rise.before):  # it has faded away
             return replace(rise, is_over=True)
         excess = (high.mean - rise.before) * float(high.calls.sum() * MS_PER_MINUTE / (high.ends[-1] - high.starts[0]))
-        return replace(rise, after=high.mean, excess=excess, is_severe=rise.is_severe or self._is_severe(latest, usual))
+        if not rise.is_severe and self._is_severe(latest, usual):  # this may have another cause
+            rise = replace(rise, is_severe=True, explained_ms=0)
+        return replace(rise, after=high.mean, excess=excess)
 
     def _is_abandoned(self, rise: Rise) -> bool:
         """Return whether the calls have stopped, so that no recovery will be seen."""

@@ -6,6 +6,7 @@ import dataclasses
 import zlib
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
@@ -23,7 +24,7 @@ from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
-from ingest.querier.types import Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Maximum number of rises whose cause is looked up in one check. The others follow in later checks.
@@ -42,7 +43,7 @@ class RiseResult(NamedTuple):
     """The result of a :class:`RiseCheck`."""
 
     rises: tuple[Rise, ...]
-    is_suspect: bool  #: a severe rise seems to begin or to last, so the next check should not wait for a minute
+    is_suspect: bool  #: a severe rise seems to begin, last or end, so the next check should not wait for a minute
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,8 @@ class RiseCheck:
         by_series, rises, is_suspect = defaultdict(list), list[Rise](), False
         for rise in sorted(known, key=lambda rise: rise.since_ms):
             by_series[rise.handler, rise.measure].append(rise)
-        for key in sorted(recent.keys() | by_series.keys()):
+        nonzero = {key for key, steps in recent.items() if steps.totals.any()}  # most handlers never fail
+        for key in sorted(nonzero | by_series.keys()):
             tracker = RiseTracker(
                 *key,
                 history=history.get(key, NO_STEPS),
@@ -83,6 +85,7 @@ class RiseCheck:
                 is_of_runs=key in runs or any(rise.is_of_runs for rise in by_series[key]),
             )
             own = tracker.rises(by_series[key])
+            is_suspect = is_suspect or any(map(tracker.may_be_ending, own))
             rises += (_with_chart(rise, tracker) for rise in own)
             is_suspect = is_suspect or (all(rise.is_over for rise in own) and tracker.is_suspect())
         is_suspect = is_suspect or any(map(self._may_outlast_burst, rises))
@@ -111,7 +114,8 @@ class RiseCheck:
             rise = RiseExplainer(self.querier, sel, self.release_label, rise).with_release()
         if not finds_cause:
             return rise
-        rise = RiseExplainer(self.querier, sel, self.release_label, rise).with_cause()
+        with suppress(QueryRejectedError):  # a rise is listed even if its stacks exceed the limits of a query
+            rise = RiseExplainer(self.querier, sel, self.release_label, rise).with_cause()
         return replace(rise, explained_ms=rise.last_ms)
 
 

@@ -153,7 +153,7 @@ class UsualRate(NamedTuple):
         """Estimate the level, without bursts."""
         limit = max(_outlier_limit(steps.means), OUTLIER_SPREADS * steps.mean)
         usual = steps[steps.totals < limit * steps.calls + MIN_BAD_CALLS]
-        return cls(usual.mean, math.sqrt(1 + usual.totals.sum()) / float(usual.calls.sum()))
+        return cls(usual.mean, math.sqrt(0.5 + usual.totals.sum()) / float(usual.calls.sum()))
 
     def upper_bound(self, _: StepTotals) -> UsualRate:
         """Return the same level, whose scores already allow for its error."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final, NamedTuple
 
 from ingest.insights.calls.measures import Measure
@@ -41,13 +42,11 @@ class RisePattern(NamedTuple):
 #: Number of earlier weeks in the load baseline, and how many of them must have data for an hour of the week.
 WEEKS: Final = 4
 MIN_WEEKS: Final = 3
-#: Window length in hours -> how many times the usual week-to-week deviation an increase must exceed.
-CLEAR_HOURS: Final = {12: 4.0, 24: 3.0}
-#: Minimum load increase, as a fraction of the usual load and in cores.
+#: The smallest rise of the load, as a fraction and in cores. One step shows it at about four standard deviations.
 MORE_THAN_USUAL: Final = 0.2
 MIN_CORES: Final = 0.05
-#: Two windows are compared only if their numbers of busy hours differ by at most this factor.
-SIMILAR_HOURS_FACTOR: Final = 1.5
+MIN_LOAD_RISE: Final = RiseSize(factor=1 + MORE_THAN_USUAL, added=MIN_CORES)
+OUTLYING: Final = RisePattern(min_evidence=8.0, max_score=math.inf, min_score=-math.inf)
 
 #: The longest and the shortest period in which memory growth is looked for.
 GROWTH_HOURS: Final = 27

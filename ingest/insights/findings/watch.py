@@ -70,7 +70,7 @@ class FindingsState(msgspec.Struct, frozen=True, omit_defaults=True):
     releases: dict[str, ReleaseAssessment] = {}
     rises: dict[str, tuple[Rise, ...]] = {}  #: by service
     ended_rises: dict[str, tuple[Rise, ...]] = {}  #: separate, because earlier versions list all of ``rises``
-    suspects: tuple[str, ...] = ()  #: the services in which a severe rise seems to begin; checked at every tick
+    suspects: tuple[str, ...] = ()  #: services whose severe rise seems to begin or end; checked at every tick
     charts: dict[str, Sparkline] = {}  #: alert charts, keyed by ``alert_subject``
     checks: dict[str, dict[str, CheckRecord]] = {}  #: by kind and service
     is_behind: bool = False  #: checks were due for which the last run had no time

@@ -61,10 +61,10 @@ class SimulatedSeries:
                 ongoing = rises[-1] if rises and not rises[-1].is_over else None
                 yield now, ongoing
                 regular = self.checks(now + 1, now + 1 + MINUTE)[0]
-                if ongoing and regular < end:
-                    due = regular
-                elif not ongoing and regular < len(self.calls) and tracker.is_suspect():
+                if regular < len(self.calls) and (tracker.may_be_ending(ongoing) if ongoing else tracker.is_suspect()):
                     due = now + (1 if (regular - now) % 3 == 0 else 2)  # ticks are one and a half uploads apart
+                elif ongoing and regular < end:
+                    due = regular
 
     def _count_slow_calls(self, now: int, period: Period, limit_ns: float) -> float | None:
         """Divide each upload's total among its calls, as gamma-distributed durations with that sum would be."""

@@ -1,0 +1,67 @@
+"""The scoreboard of rises: detection rates, delays and false findings. It is a part of ``make bench ARGS=findings``.
+
+``make bench ARGS="rises --seed 1"`` runs it alone, with the seed on which thresholds are tuned. Published figures come
+from the default seed. Delays count from the start of an incident, with the uploads and the schedule of the checks.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from tests.bench.size import sized
+from tests.support.findings.recorded_calls import count_petshop_findings, recorded_scenarios
+from tests.support.findings.scoreboard import count_quiet_findings, names_right_host, scenarios
+
+
+def figure(name: str, value: float, goal: str = "", **more: object) -> None:
+    """Print one figure."""
+    print(json.dumps({"name": f"rises: {name}", "value": round(value, 2), "goal": goal, **more}), flush=True)
+
+
+def print_incidents(seed: int, trials: int, petshop: Path | None) -> None:
+    """Print how often each scenario is found in time, and the median delay."""
+    for scenario in (*scenarios(), *recorded_scenarios(petshop)):
+        delays = np.array([scenario.trial(np.random.default_rng((seed, trial))) for trial in range(trials)])
+        name, middle = f"{scenario.name}: percent within {scenario.limit} {scenario.unit}", float(np.median(delays))
+        goal, median = ">= 95" if scenario.has_goal else "", round(middle, 1) if np.isfinite(middle) else None
+        figure(name, 100 * float(np.mean(delays <= scenario.limit)), goal, median=median)
+    for slowed in (1, 3, 4):
+        are_right = [names_right_host(np.random.default_rng((seed, trial)), slowed) for trial in range(trials)]
+        figure(f"{slowed} of 4 unequal hosts slow down: percent attributed rightly", 100 * np.mean(are_right), ">= 95")
+
+
+def print_quiet_weeks(seed: int, weeks: int, is_exhaustive: bool) -> None:
+    """Print the findings per week of 20 uneventful services, by what really happened."""
+    counts = count_quiet_findings(seed, sized(20 * weeks, 1), sized(7, 1), is_exhaustive)
+    for truth in ("noise", "mild burst", "half-severe burst", "severe burst"):
+        figure(
+            f"findings per uneventful week: {truth}", counts[truth] / weeks, "" if truth == "severe burst" else "<= 1"
+        )
+
+
+def main(arguments: Sequence[str] | None = None) -> None:
+    """Print all figures."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=2)
+    parser.add_argument("--trials", type=int, default=sized(100, 1), help="per incident; 0 skips them")
+    parser.add_argument("--weeks", type=int, default=sized(20, 1), help="uneventful ones; 0 skips them")
+    parser.add_argument("--exhaustive", action="store_true", help="run every check of those weeks, which takes hours")
+    options = parser.parse_args(arguments)
+    path = Path(os.environ.get("PHLARE_CORPUS_DIR", "")) / "latency" / "petshop-normal.csv"
+    petshop = sized(path, None) if path.exists() else None
+    if options.trials:
+        print_incidents(options.seed, options.trials, petshop)
+    if options.weeks:
+        print_quiet_weeks(options.seed, options.weeks, options.exhaustive)
+    if petshop:
+        figure("findings in the unchanged PetShop data", count_petshop_findings(petshop), "<= 0")
+
+
+if __name__ == "__main__":
+    main()
