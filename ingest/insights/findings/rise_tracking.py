@@ -32,6 +32,7 @@ from ingest.insights.findings.thresholds import (
     MIN_BAD_CALLS,
     MIN_BAD_FRACTION,
     MIN_BASELINE_CALLS,
+    MIN_JOB_INTERVAL_MS,
     MIN_RISES,
     MIN_RUN_RISE,
     QUEUE_SPREADS,
@@ -149,7 +150,7 @@ class RiseTracker:
 
     def _is_job(self, interval_ms: int) -> bool:
         """Whether the series has the durations of a script, or of a task so rare that each run is an observation."""
-        is_rare_task = self.handler.label == LABEL_TASK and interval_ms > 1.5 * MS_PER_MINUTE
+        is_rare_task = self.handler.label == LABEL_TASK and interval_ms > MIN_JOB_INTERVAL_MS
         return self.measure is Measure.DURATION and (self.is_of_runs or is_rare_task)
 
     @cached_property
@@ -174,13 +175,19 @@ class RiseTracker:
             if self._is_job(steps.interval_ms):
                 tests.insert(1, (MIN_RUN_RISE, UNPRECEDENTED))
             yield from filter(None, (self._rise(steps, *test) for test in tests))
-        # A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour.
-        has_hours = len(history) and recent.calls.sum() >= 2 * MAX_INDEPENDENT_CALLS
-        if has_hours and median(recent.means) >= size.above(median(history.means)):
-            half = len(recent) // 2
-            hours = history + recent[:half].summed() + recent[half:].summed()
-            if rise := self._rise(hours, size._replace(factor=max(size.factor, MIN_RUN_RISE.factor)), HOURLY):
-                yield replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
+        if ramp := self._ramp(history, recent, size):
+            yield ramp
+
+    def _ramp(self, history: StepTotals, recent: StepTotals, size: RiseSize) -> Rise | None:
+        """A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour."""
+        if not len(history) or recent.calls.sum() < 2 * MAX_INDEPENDENT_CALLS:
+            return None
+        # The medians must have risen too, because a burst can multiply the mean of an hour.
+        usual, half = median(history.means), len(recent) // 2
+        if median(recent.means) < size.above(usual) or median(recent.means[half:]) < MIN_RUN_RISE.factor * usual:
+            return None
+        rise = self._rise(history + recent[:half].summed() + recent[half:].summed(), size, HOURLY)
+        return rise and replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
 
     def _change_point(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> ChangePoint | None:
         if self.measure is Measure.QUEUE_TIME and may_have_risen(steps, size):

@@ -127,6 +127,8 @@ MIN_RISES: Final = {
 QUEUE_SPREADS: Final = 20.0
 #: The smallest rise that two runs of a job can show. Its factor also applies to steps of an hour.
 MIN_RUN_RISE: Final = RiseSize(factor=2.0, added=1e9)
+#: A task that runs more often is judged like a route, because one burst could slow down several of its runs.
+MIN_JOB_INTERVAL_MS: Final = 90_000
 #: A call is bad if it fails, or takes this much longer than usual. A rise is severe if half of the calls are bad. The
 #: observed fraction may be lower if there are few calls, but not below this.
 SEVERE_TIME: Final = RiseSize(factor=10.0, added=1e9)
