@@ -38,6 +38,7 @@ from tests.bench.profiler_cpu import (
     YOUNG,
     cpu_seconds,
     phlare_of,
+    python_path,
     wait_for_warm_up,
 )
 from tests.bench.size import sized
@@ -98,14 +99,14 @@ def _served(options: argparse.Namespace, comparison: str, profiler: str, url: st
         (config := Path(home, "config.py")).write_text(f"def post_fork(server, worker): exec({start!r})", "utf-8")
         command = [options.gunicorn, f"--config={config}", f"--bind=fd://{listener.fileno()}", "--log-level=warning"]
         command += [f"--worker-class={options.worker_class}", "--timeout=120", options.application]
+        checkout = options.baseline if profiler == _BASELINE else None
         if has_uploader := profiler in (PHLARE, _BASELINE):
-            phlare = phlare_of(options.baseline if profiler == _BASELINE else None)
             flags = ["--source", "--sql"] if comparison == "source" else []
-            command = [phlare, "run", f"--url={url}", *flags, "--", *command]
+            command = [phlare_of(checkout), "run", f"--url={url}", *flags, "--", *command]
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
         environment |= {"HOME": home, "PYTHONHASHSEED": str(seed)}
         if options.folder is None:  # the fleet's application creates its database in the working directory
-            environment |= {"PYTHONPATH": str(Path(__file__).with_name("fleet")), "TRACING": "0"}
+            environment |= {"PYTHONPATH": python_path(checkout, Path(__file__).with_name("fleet")), "TRACING": "0"}
         with psutil.Popen(command, cwd=options.folder or home, env=environment, pass_fds=[listener.fileno()]) as master:
             try:
                 yield _Instance(f"http://127.0.0.1:{listener.getsockname()[1]}", master, has_uploader)

@@ -35,6 +35,7 @@ from tests.bench.profiler_cpu import (
     YOUNG,
     cpu_seconds,
     phlare_of,
+    python_path,
     wait_for_warm_up,
 )
 from tests.bench.size import sized
@@ -74,6 +75,7 @@ def measure(cluster: Cluster, folder: Path, options: argparse.Namespace, checkou
     command += [*gunicorn_command(address), "--preload", f"--workers={options.workers}", "--log-level=warning"]
     home = tempfile.mkdtemp(dir=folder)
     environment = clean_environment() | {"HOME": home, "TRACING": str(int(options.tracing)), "PHLARE_AGENT_SQL": "1"}
+    environment["PYTHONPATH"] = python_path(checkout)
     sent, costs, ranges = 0, {}, {}
     with psutil.Popen(command, cwd=home, env=environment) as master:
         try:
@@ -102,7 +104,8 @@ def measure(cluster: Cluster, folder: Path, options: argparse.Namespace, checkou
         show(name, abs(sent - calls), "", "<= 0", f"{calls} of {sent}")
     for phase, (first, last) in ranges.items():
         timeline = partial(query, "timeline", first, last, profile_type=CPU_TIME.id, step="1s")
-        share = _total(timeline(function="[not sampled]")) / max(_total(timeline()), 1)
+        total_ns = _total(timeline())
+        share = _total(timeline(function="[not sampled]")) / total_ns if total_ns else 1
         show(f"{service}, {phase}: CPU time without a stack", 100 * share, "%", "<= 5")
     shown = int(query("flamegraph", began, ended, profile_type=CPU_TIME.id)["total"])
     show(f"{service}: CPU time, relative to the kernel's count before the exit", shown / 1e9 / program_seconds, "x")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections import Counter
@@ -12,6 +13,7 @@ import psutil
 
 from phlareweb.agent.delivery.worker_groups import WARM_UP_SECONDS
 from tests.bench.size import sized
+from tests.support.cluster.cluster import ROOT
 
 PROGRAM, SAMPLERS, UPLOADER = "program", "sampler threads", "uploader"
 YOUNG, STEADY = "first minutes", "steady state"
@@ -22,6 +24,11 @@ SETTLING_SECONDS = sized(30, 0)
 def phlare_of(checkout: Path | None) -> str:
     """Return the ``phlare`` command of another checkout, or of this one."""
     return str(checkout.resolve() / ".venv/bin/phlare" if checkout else Path(sys.executable).with_name("phlare"))
+
+
+def python_path(checkout: Path | None, *folders: Path) -> str:
+    """Return a ``PYTHONPATH`` for a program of this environment, which would otherwise prefer its own profiler."""
+    return os.pathsep.join(str(folder.resolve()) for folder in (*folders, checkout or ROOT))
 
 
 def wait_for_warm_up(started: float) -> None:

@@ -16,7 +16,8 @@ from phlareweb.agent.schemas import NO_ROUTE
 
 #: The budget for CPU and wall stacks together, and its floor per second of elapsed time.
 STACKS_PER_CPU_SECOND, MIN_STACKS_PER_SECOND = 20, 5
-_CPU_SHARE = 2 / 3
+#: The part for CPU stacks in a service whose calls mostly wait, and in one whose calls only compute.
+_MIN_CPU_SHARE, _MAX_CPU_SHARE = 1 / 3, 2 / 3
 #: A handler's measured time is divided among its stacks in each upload, which is biased if they are too few.
 MIN_STACKS_PER_UPLOAD = 4
 MAX_CPU_PERIOD_NS, MAX_WALL_PERIOD_NS = 100_000_000, 500_000_000
@@ -28,8 +29,9 @@ _HISTORY_UPLOADS, _RECENT_UPLOADS = 18, 3
 _MIN_CALLS = 10
 #: A call is slow from this multiple of its handler's usual 90th percentile.
 _SLOW_FACTOR = 2
-#: A handler has slowed down if the mean of an upload is this multiple of all but one of the means in its history.
-_SLOWDOWN_FACTOR, _MIN_SLOWDOWN_CALLS, _SLOWDOWN_UPLOADS = 1.4, 3, 12
+#: By a number of latest uploads: a handler has slowed down if each has a mean of this multiple of its earlier highs.
+_SLOWDOWN_FACTORS = {1: 1.4, 3: 1.15}
+_MIN_SLOWDOWN_CALLS, _SLOWDOWN_UPLOADS = 3, 12
 
 #: Stands for the work outside calls.
 NO_HANDLER: LabelPairs = ()
@@ -94,8 +96,10 @@ class StackBudget:
         cpu_ns = {handler: _expected([usage.cpu_ns for usage in past]) for handler, past in self._history.items()}
         wall_ns = {handler: _expected([usage.wall_ns for usage in past]) for handler, past in self._history.items()}
         stacks = max(STACKS_PER_CPU_SECOND * sum(cpu_ns.values()) / 1e9, MIN_STACKS_PER_SECOND * self._upload_seconds)
-        cpu_periods = _periods(cpu_ns, _CPU_SHARE * stacks, MAX_CPU_PERIOD_NS)
-        wall_periods = _periods(wall_ns, (1 - _CPU_SHARE) * stacks, MAX_WALL_PERIOD_NS)
+        computing = min(sum(cpu_ns.values()) / max(sum(wall_ns.values()), 1), 1)
+        cpu_share = _MIN_CPU_SHARE + computing * (_MAX_CPU_SHARE - _MIN_CPU_SHARE)
+        cpu_periods = _periods(cpu_ns, cpu_share * stacks, MAX_CPU_PERIOD_NS)
+        wall_periods = _periods(wall_ns, (1 - cpu_share) * stacks, MAX_WALL_PERIOD_NS)
         plans: dict[LabelPairs, HandlerPlan] = {}
         for handler in self._history.keys() - {NO_HANDLER}:
             slow_after_ns = self._slow_after_ns(handler)
@@ -119,9 +123,11 @@ class StackBudget:
 def _has_slowed_down(latest: _Usage, history: deque[_Usage]) -> bool:
     if latest.calls < _MIN_SLOWDOWN_CALLS:
         return False
-    means = sorted(usage.wall_ns / usage.calls for usage in history if usage.calls)
-    # The highest mean may be that of the upload in which the slowdown began.
-    return 2 * len(means) >= _HISTORY_UPLOADS and latest.wall_ns / latest.calls > _SLOWDOWN_FACTOR * means[-2]
+    means = [usage.wall_ns / usage.calls for usage in (*history, latest) if usage.calls]
+    # The highest earlier mean is left out, because the slowdown may have begun during that upload.
+    return 2 * len(means) > _HISTORY_UPLOADS and any(
+        min(means[-uploads:]) > factor * sorted(means[:-uploads])[-2] for uploads, factor in _SLOWDOWN_FACTORS.items()
+    )
 
 
 def _expected(amounts: list[int]) -> float:

@@ -23,6 +23,8 @@ _TEMPLATE_SUFFIXES = (".html", ".htm", ".j2", ".jinja", ".jinja2")
 _MAX_LINK_DEPTH = 8
 _DIGEST_BYTES = 8
 _DEFINITION = re.compile(r"\s*(?=@|(?:async +)?def |class )")
+#: The fields of a syntax node that can contain statements, in the order of the source.
+_BLOCK_FIELDS = ("body", "cases", "handlers", "orelse", "finalbody")
 _FUNCTION_NAME = re.compile(r"def\s+(?=(\w+))")
 
 
@@ -56,6 +58,7 @@ class SourceFile:
         self.digest = hashlib.blake2b(content, digest_size=_DIGEST_BYTES).hexdigest()
         self._parsed: dict[range, list[_Scope]] = {}  #: by block
         self._found: dict[tuple[str, int], _Scope | None] = {}  #: by name and line
+        self._excerpts: dict[tuple[int, int], Excerpt] = {}  #: by first and last line
 
     def excerpt(self, function: str, line: int) -> Excerpt | None:
         """Return the source text around a frame. ``function`` is the frame's qualified function name.
@@ -91,8 +94,9 @@ class SourceFile:
         return set(_FUNCTION_NAME.findall("\n".join(self._lines)))
 
     def _excerpt(self, first: int, last: int) -> Excerpt:
-        lines = self._lines[first - 1 : last]
-        return Excerpt(first, "\n".join(_shortened(line) for line in lines))
+        if (first, last) not in self._excerpts:
+            self._excerpts[first, last] = Excerpt(first, "\n".join(map(_shortened, self._lines[first - 1 : last])))
+        return self._excerpts[first, last]
 
     def _scope_at(self, name: str, line: int) -> _Scope | None:
         """Return the innermost scope around ``line`` that can contain the code called ``name``."""
@@ -151,13 +155,13 @@ def _parse_block(lines: Sequence[str], block: range) -> list[_Scope]:
 
 def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
     scopes = []
-    for node in ast.iter_child_nodes(parent):
+    for node in [node for field in _BLOCK_FIELDS for node in getattr(parent, field, ())]:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             first = min(one.lineno for one in (node, *node.decorator_list))
             scopes.append(_Scope(node.name, first, node.end_lineno or first))
         elif is_top_level and isinstance(node, ast.stmt) and not isinstance(node, ast.ClassDef):
             scopes.append(_Scope("", node.lineno, node.end_lineno or node.lineno))
-        if not isinstance(node, ast.expr):
+        if hasattr(node, "body") or isinstance(node, ast.Match):
             scopes += _scopes(node, is_top_level and isinstance(node, ast.ClassDef))
     return scopes
 

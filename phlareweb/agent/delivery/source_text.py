@@ -17,7 +17,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
-from functools import cache, lru_cache, partial
+from functools import cache, lru_cache
 from itertools import chain, islice
 
 from phlareweb.agent.delivery.packages import installed_package
@@ -103,18 +103,19 @@ class SourceReader:
         """
         found: list[SystemNames] = [{} for _ in profiles]
         wanted = {index: one for index, one in enumerate(profiles) if one[1].loaded_after_ns}
-        read_own, progress = cache(self._read), threading.Semaphore(0)
+        progress = threading.Semaphore(0)
         if (now := time.monotonic()) >= self._next_library_check:
             self._next_library_check = now + _LIBRARY_CHECK_SECONDS
             self._read_library.cache_clear()
 
-        def read(request: SourceRequest, path: str) -> SourceFile | None:
-            return self._read_library(request, path) if _is_library(path) else read_own(request, path)
+        @cache
+        def reader_for(request: SourceRequest) -> Callable[[str], SourceFile | None]:
+            return cache(lambda path: (self._read_library if _is_library(path) else self._read)(request, path))
 
         def fill() -> None:
             for index, (profile, request) in wanted.items():
                 with suppress(Exception):  # a traceback would go to the program's stderr
-                    found[index] = system_names(profile, partial(read, request), request.packages)
+                    found[index] = system_names(profile, reader_for(request), request.packages)
                 progress.release()
 
         if wanted and not (self._thread and self._thread.is_alive()):

@@ -37,7 +37,7 @@
 #define MIN_BUDGETED_PAUSE_NS (100 * MILLISECOND)
 #define BUDGETED_DOZE_NS (30 * SECOND)
 #define BACKGROUND_PAUSE_NS INTERVAL_NS
-#define IDLE_BACKGROUND_PAUSE_NS (2 * INTERVAL_NS)
+#define IDLE_BACKGROUND_PAUSE_NS (3 * INTERVAL_NS)
 #define MAX_BUDGETED_IDLE_UTILIZATION 0.05
 
 /* The period over which the load is measured. */
@@ -178,9 +178,11 @@ static int64_t run_cycle(int64_t now) {
         return begin_pause(&sampling_thread, state.pause_ns, state.called_at == now ? 0 : now - state.idle_since);
     }
     if (!state.has_dozed) run_budgeted_cycle(now, elapsed_ns); /* no call ran during a doze */
+    /* The uploader waits some intervals for a long call's end, so those must not be as long as an idle process's. */
+    if (!has_new_call && calls_begun != calls_ended && now - state.interval_start >= INTERVAL_NS) next_interval(now);
     /* If the next call is likely to begin before the next cycle, a doze would only add a wake-up. */
     bool has_frequent_calls = has_new_call && now - previous_call_at <= 2 * state.pause_ns;
-    begin_pause(&sampling_thread, state.pause_ns, has_frequent_calls ? 0 : NEVER);
+    begin_pause(&sampling_thread, state.pause_ns, has_frequent_calls || !is_budgeted ? 0 : NEVER);
     return sampling_thread.is_dozing ? BUDGETED_DOZE_NS : state.pause_ns;
 }
 

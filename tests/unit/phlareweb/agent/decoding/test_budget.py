@@ -55,6 +55,13 @@ def test_a_handler_that_slows_down_has_the_full_rate_until_that_is_usual():
     assert serve(budget, slower, uploads=8)[CART].slow_after_ns == pytest.approx(2 * before.slow_after_ns, rel=0.2)
 
 
+def test_a_small_slowdown_counts_once_it_lasts():
+    serve(budget := StackBudget(10), {CART: (500, 40)})
+
+    assert CART in serve(budget, {CART: (500, 50)}, uploads=2)
+    assert CART not in serve(budget, {CART: (500, 50)}, uploads=1)
+
+
 def test_noise_is_no_slowdown():
     serve(budget := StackBudget(10), {CART: (20, 30)})
 
