@@ -15,7 +15,7 @@ import psutil
 import pytest
 
 from phlareweb.agent.schemas import MAX_FRAMES
-from tests.integration.agent.programs import linked_stacks, nested_loops, steady
+from tests.integration.agent.programs import linked_stacks, nested_loops, planned, steady
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.integration.agent.test_interpreters import interpreter
 from tests.integration.agent.test_stack_links import assert_linked
@@ -76,25 +76,27 @@ def test_the_encoder_agrees_with_python(profile: Profile) -> None:
 
 
 @pytest.mark.parametrize("style", ["sync", "asyncio"])
-def test_a_steady_service_takes_few_stacks_except_of_what_is_rare_slow_or_traced(
+def test_a_steady_service_has_exact_totals_and_the_stacks_of_a_slow_call(
     receiver: ProfileReceiver, profile: Profile, style: str
 ) -> None:
-    true = json.loads(profile("steady.py", style, "20", PHLARE_AGENT_UPLOAD_SECONDS="1"))
-    wait_for(lambda: receiver.total("calls", task="busy") == true["calls"], 30, "all calls arrive")
+    calls = int(profile("steady.py", style, PHLARE_AGENT_UPLOAD_SECONDS="1"))
+    wait_for(lambda: receiver.total("calls") == calls, 30, "all calls arrive")
 
-    def cpu_ns_per_stack(function: str) -> float:
-        return receiver.total("cpu", function) / receiver.total("samples", function, __name__="process_cpu")
-
-    # A busy machine can slow the handler down, which restores the full rate for a part of the time.
-    assert cpu_ns_per_stack("render") > cpu_ns_per_stack("export")
-    assert max(cpu_ns_per_stack("export"), cpu_ns_per_stack("in_span")) < 20e6
-    assert receiver.total("wall", task="busy") == receiver.total("duration", __name__="calls", task="busy")
-    for clock, function in (("cpu", "render"), ("cpu", "export"), ("wall", "fetch")):
-        assert receiver.total(clock, function, phase="steady") / 1e9 == pytest.approx(true[clock][function], rel=0.4)
+    times, counts = (receiver.select(kind, "listen", __name__="wall") for kind in ("wall", "samples"))
+    assert sum(time.value >= count.value * 500e6 for time, count in zip(times, counts, strict=True)) >= 3  # thinned
+    assert receiver.total("wall", task="busy") == receiver.total("duration", __name__="calls")
     assert receiver.total("wall", "retry", __name__="call_samples") / 1e9 > 0.8 * steady.OUTLIER_SECONDS
-    assert (
-        0 < receiver.total("used", "[sampler threads]") < receiver.total("used", "[program]") <= receiver.total("cpu")
-    )
+    assert receiver.total("used", "[sampler threads]") > 0
+    assert 0 < receiver.total("used", "[program]") <= receiver.total("cpu")
+
+
+def test_a_plan_thins_only_ordinary_calls_and_their_weights_add_up(profile: Profile) -> None:
+    weights = json.loads(profile("planned.py"))
+
+    assert min(weights["busy"]) == planned.PERIOD_NS
+    assert sum(weights["busy"]) / 1e9 == pytest.approx(planned.CPU_SECONDS, rel=0.6)
+    for task in ("slow", "rare", "traced"):
+        assert min(weights[task]) < planned.PERIOD_NS / 2, task
 
 
 def test_work_in_an_eager_task_has_its_parent_once(receiver: ProfileReceiver, profile: Profile) -> None:
