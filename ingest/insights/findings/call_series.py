@@ -51,7 +51,8 @@ def read_series(querier: Querier, kinds: CallKinds, sel: Selection, step_ms: int
     def classify(labels: Labels) -> tuple[Handler | None, CallKind]:
         return handler_of(dict(labels)), kinds.of(dict(labels))
 
-    for row, cells in enumerate(whole(totals_by_type(querier, sel, types, step_ms, HANDLER_LABELS))):
+    by_type = whole(totals_by_type(querier, sel, types, step_ms, HANDLER_LABELS))
+    for row, cells in enumerate(by_type):
         lines = np.zeros((len(cells.groups), steps))
         lines[cells.group, cells.step] = cells.total
         is_of_failures = types[row] in measure_types(Measure.FAILURES)
