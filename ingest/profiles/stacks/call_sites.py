@@ -29,7 +29,7 @@ _DISPATCHER: Final = re.compile(
     r"/(?:asyncio/(?:events|runners)|socketserver|wsgiref/handlers|gunicorn/workers/\w+"
     r"|django/core/handlers/(?:base|exception)|celery/app/trace|dramatiq/worker|aiohttp/web_middlewares)\.py "
     r"|/(?:django/core/handlers|starlette|fastapi)/\S+ (?:\S+\.)?(?:__call__|call_next)$"
-    r"|/asyncio/base_events\.py (?:\S+\.)?(?:run_forever|run_until_complete|_run_once)$"
+    r"|/asyncio/base_events\.py (?:\S+\.)?(?:run_forever|run_until_complete|_run_once|<module>)$"
     r"|/flask/app\.py (?:\S+\.)?wsgi_app$"
 )
 #: The function of a Python module's top-level code.
