@@ -21,6 +21,7 @@ from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS
 from ingest.insights.releases.analysis.comparison import compare
 from tests.bench import bench_rises
 from tests.bench.bench_compare import INNER, POINTS
+from tests.bench.bench_releases import print_error_rates
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
@@ -124,6 +125,7 @@ def main() -> None:
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
     bench_rises.main([f"--seed={REPORTED_SEED}", f"--trials={TRIALS}", f"--weeks={QUIET_WEEKS}"])
     print_outages(REPORTED_SEED, OUTAGE_TRIALS)
+    print_error_rates()
     time = np.arange(HOURS)
     rises: list[float | None] = []
     leaks: list[float | None] = []

@@ -31,7 +31,7 @@ from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
 from ingest.insights.releases.analysis.significance import Mask
-from ingest.insights.releases.analysis.thresholds import MAX_HOOK_NS, WARM_UP_NS
+from ingest.insights.releases.analysis.thresholds import MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
 from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
 from ingest.profiles.call_types import (
@@ -65,6 +65,7 @@ from ingest.querier.types import Selection
 
 #: The least CPU time that counts as an independent observation: a sample at the default rate.
 _MIN_STACK_NS: Final = 10e6
+_HOOK_NS: Final = {Measure.QUERIES: MAX_QUERY_HOOK_NS, Measure.OUTGOING_CALLS: MAX_HOOK_NS}
 _ONE_SIDED: Final = "{} were not compared, because the profiler of one side may not count them."
 
 
@@ -161,13 +162,13 @@ class CallComparer:
         """Return how much of a change in the CPU time per call of some handlers the profilers can explain."""
         if not self._packages.profilers.differ:
             return 0.0
-        columns, operations = np.flatnonzero(self._mask(handlers)), 0.0
+        columns, operations_ns = np.flatnonzero(self._mask(handlers)), 0.0
         for side in self._counted:  # also the operations that only one profiler counts
             totals = [line.totals for line in side.series if self._column.get(line.handler, -1) in columns]
-            count = sum(total[measure].sum() for total in totals for measure in measures_of(MeasureKind.COUNT))
-            operations = max(operations, count / max(1.0, sum(total.calls.sum() for total in totals)))
+            hooks_ns = sum(ns * total[measure].sum() for total in totals for measure, ns in _HOOK_NS.items())
+            operations_ns = max(operations_ns, hooks_ns / max(1.0, sum(total.calls.sum() for total in totals)))
         is_script = CallKind.RUN in map(self._kinds.get, handlers)
-        return MAX_HOOK_NS * (1 + operations) + (WARM_UP_NS if is_script else 0.0)
+        return MAX_HOOK_NS + operations_ns + (WARM_UP_NS if is_script else 0.0)
 
     def _comparable_measures(self) -> tuple[list[Measure], list[Measure]]:
         """Return the measures that both sides have, and the counts that only one side is known to have."""
@@ -188,7 +189,8 @@ class CallComparer:
         return known, [measure for measure in measures_of(MeasureKind.COUNT) if measure in unknown]
 
     def _mask(self, handlers: Iterable[Handler]) -> Mask:
-        return np.array([self._selecting(handler)[1] for handler in handlers]).sum(axis=0) > 0
+        mask: Mask = np.array([self._selecting(handler)[1] for handler in handlers]).sum(axis=0) > 0
+        return mask
 
     @cached_property
     def _stack_counts(self) -> F64:

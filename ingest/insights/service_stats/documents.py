@@ -73,8 +73,8 @@ def endpoints_document(compared: ComparedService) -> Document:
     document = {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
     if before and not now:
         document["baseline_warning"] = (
-            f"Nothing is compared: {compared.release or 'this time range'} has no calls, but {compared.baseline} has. "
-            "Check whether the service is down: `phlare deaths` lists crashes."
+            f"Nothing is compared: {compared.release or service.name} has no calls in this range, "
+            f"but {compared.baseline} has. Check whether the service is down: `phlare deaths` lists crashes."
         )
     return document
 

@@ -97,5 +97,5 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         for lines in (endpoint_lines(api("endpoints", **whole)), line_table_lines(api("lines", **whole))):
             assert re.search("no such calls in the time before. Start the range .* --from", list(lines)[1])
         down = {"baseline": "before", "from": times["until"] + 1, "until": times["until"] + 300_000}
-        assert "this time range has no calls, but the time before has" in api("endpoints", **down)["baseline_warning"]
+        assert "1 has no calls in this range, but the time before has" in api("endpoints", **down)["baseline_warning"]
         assert api("lines")["outlier"]["value"] == HOST

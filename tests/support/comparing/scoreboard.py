@@ -167,7 +167,7 @@ REGRESSIONS: Releases = {
     "a script +100 % CPU, 3 runs": (Script(3), Script(3, factor=2)),
     "a script +50 % CPU, 12 runs": (Script(12), Script(12, factor=1.5)),
     "a script with a new function, +25 %": (Script(12), Script(12, (*Script.cpu_seconds, ("resolve", 0.0625)))),
-    "a script that waits 1 s, 4 runs": (Script(4), Script(4, wait_seconds=1)),
+    "a script that waits 1 s, 4 runs, no thread states": (Script(4), Script(4, wait_seconds=1)),
 }
 #: The factor on the durations of one of four hosts, and the calls per second of each.
 HOSTS = {"equal hosts": (1, 0.5), "equal hosts, few calls": (1, 0.1), "a host that takes twice as long": (2, 0.5)}

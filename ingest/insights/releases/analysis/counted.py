@@ -29,6 +29,7 @@ from ingest.insights.releases.analysis.significance import Observed, significant
 from ingest.insights.releases.analysis.thresholds import (
     EVERYWHERE_FRACTION,
     MAJORITY,
+    MIN_CHANGE,
     MIN_COMMON_CHANGE,
     MIN_COVERAGE,
     MIN_HANDLERS,
@@ -133,8 +134,9 @@ def _has_moved(change: FunctionChange, comparison: Comparison, cpu: HandlerCpu, 
         before_ns, after_ns = np.average(means, axis=0, weights=[script.right.calls for script in scripts])
         own_ns = abs(change.right_share * after_ns - change.left_share * before_ns)
         overhead_ns = source.overhead_ns(*(script.handler for script in scripts))
+        is_unchanged = sign * (after_ns - before_ns) < max(MIN_CHANGE * own_ns, overhead_ns)
         # One or two runs may be benchmarks that last a fixed time, whatever their work costs.
-        is_total_telling = comparison.handlers is not None
+        is_total_telling = comparison.handlers is not None and is_unchanged
     elif cost is not None:
         weights = cpu.calls[1] * [handler in cost.handlers for handler in cpu.handlers]
         before_ns, after_ns = np.average(cpu.mean_ns, axis=1, weights=weights)

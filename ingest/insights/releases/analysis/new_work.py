@@ -41,7 +41,7 @@ class WorkSpread(NamedTuple):
         if len(steps) < MIN_STEPS or self.instance_fraction < MAJORITY or reach < MIN_COVERAGE:
             return False
         absent, present = (Observed.of_steps(Ratios(factor * steps[:, :1], steps[:, 1:])) for factor in (0, 1))
-        return bool(significant_signs(absent, present, 0.0, is_exact=True)[0])
+        return bool(significant_signs(absent, present, 0.0)[0])
 
 
 def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack_ns: Sequence[float]) -> Cause | None:

@@ -60,7 +60,7 @@ def without_overhead(comparison: CallComparison, overhead_ns: Callable[[Handler]
         added_ns = change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)
         if change.is_new or Measure.CPU not in change.sizes or abs(added_ns) > overhead_ns(change.handler):
             changes.append(change)
-        elif sizes := {measure: size for measure, size in change.sizes.items() if measure is not Measure.CPU}:
+        elif sizes := {measure: change.sizes[measure] for measure in change.sizes.keys() - {Measure.CPU}}:
             changes.append(replace(change, sizes=sizes, causes={}))
         else:
             skipped.append(UncomparedHandler(change.handler, _REASON))

@@ -82,8 +82,9 @@ MAX_HOST_FACTOR: Final = 4.0
 MAX_TRAFFIC_SHIFT: Final = 10.0
 #: The CPU time of a few imports: the least excess of a warm-up, and the most that a profiler adds to a script's start.
 WARM_UP_NS: Final = 50e6
-#: The CPU time that a profiler adds to a call, and to each query and outgoing call, at most.
-MAX_HOOK_NS: Final = 0.2e6
+#: The CPU time that a profiler adds at most to a call or an outgoing call, and to a query.
+MAX_HOOK_NS: Final = 0.4e6
+MAX_QUERY_HOOK_NS: Final = 0.1e6
 
 # The speed of the machine, as the handlers show it
 

@@ -53,7 +53,8 @@ def with_new_work(
     """Add the suspects whose stacks show new work to the changes. ``spread`` says where a function ran."""
     changes = {one.handler: one for one in proposal.comparison.changes or ()}
     for one in proposal.suspects:
-        cause = new_work(one, *read(one.handler, Measure.CPU), stack_ns(one.handler))
+        before, after = read(one.handler, Measure.CPU)
+        cause = new_work(one, before, after, stack_ns(one.handler))
         if cause is not None and spread(one.handler, cause.site.function).is_general:
             sizes = {**changes.get(one.handler, one).sizes, **one.sizes}
             changes[one.handler] = replace(one, sizes=sizes, causes={Measure.CPU: cause})

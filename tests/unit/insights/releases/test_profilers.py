@@ -37,7 +37,7 @@ def test_new_hooks_and_what_they_count_pass_without_a_tick(earlier: dict[str, st
 
 
 def test_a_regression_beside_new_hooks_fails_with_its_own_line() -> None:
-    result = compared((PLAIN, [FETCH]), (COUNTING, [COUNTED, HOOK, HOOK, Work("tax", 20, 0.2)]))
+    result = compared((PLAIN, [FETCH]), (COUNTING, [COUNTED, *[HOOK] * 3, Work("tax", 20, 0.3)]))
     assert LIMIT.exceeded(result)[0]["cause"]["line"] == 20
 
 
