@@ -174,7 +174,8 @@ def test_each_started_call_is_finished_failed_or_running(
         assert len(found) == len(expected), "a recycled or stopped worker is no death"
     assert receiver.select("runs") == []
     workers = {sample.functions[0] for sample in receiver.select("capacity") if sample.value}
-    assert workers == {"threads": {"2"}, "uvicorn": set()}.get(server, {"1"})
+    # The wheel pyuwsgi starts the profiler at a request, so its idle workers could not be counted.
+    assert workers == {"threads": {"2"}, "uvicorn": set(), "uwsgi": set()}.get(server, {"1"})
 
 
 @pytest.mark.parametrize(
