@@ -228,8 +228,11 @@ class RiseTracker:
 
     def _ordinary_wait_ns(self, steps: StepTotals) -> float:
         """Return how far a queue's wait grows by chance. One wait causes the next, which the model does not know."""
-        means = np.sort((self.history if len(self.history) > 10 else steps.lowest_quarter).means)
+        hours = np.sort(self.history.means)
+        means = hours if len(hours) > 10 else np.sort(steps.lowest_quarter.means)
         low, high = means[len(means) // 10], means[-1 - len(means) // 10]
+        if len(hours) > 2:  # a few hours have no deciles, but their median shows whether the last minutes were a lull
+            high = max(high, hours[(len(hours) - 1) // 2])
         return float((MIN_RISES[self.measure].factor - 1) * high + QUEUE_SPREADS * (high - low))
 
     def _is_warm_up(self, point: ChangePoint) -> bool:
