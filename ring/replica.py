@@ -88,6 +88,11 @@ class Replica:
         self._clock_seconds = clock_seconds
         self._lock, self._commit_lock = threading.RLock(), threading.Lock()
         self._saved, self.commits = disk.load()
+        former = self._saved.members.get(self._name)
+        self._former_zone = former.zone if former is not None else ""
+        if not self._saved.id:  # written by ``leave``
+            self._saved = NO_ROSTER
+        self._sent_commits: tuple[str, int] | None = None  # with the id of the roster at that time
         self._loaded: LoadedRing | None = None
         self._is_open = self._has_left = self._has_unknown_data = self._has_unreported_loss = False
         self._last_write_seconds: dict[Replication, float] = {}
@@ -148,7 +153,7 @@ class Replica:
                 self._lease.renew(self._is_open)
                 if not self._has_left:
                     loaded = self._update_roster(next_entry)
-                    self._store.record_commits(self._name, self.commits)
+                    self._record_commits()
                     self._watch_peers(loaded)
             except SYNC_ERRORS as error:
                 self._lease.invalidate()
@@ -162,7 +167,9 @@ class Replica:
             self.sync()
             self._store.update_roster(lambda roster: roster.without(self._name))
             self._has_left = True
-            self._disk.save_roster(NO_ROSTER)
+            # Only the zone is retained: after a quick return in another zone, queued pushes still assume this one.
+            own = {name: member for name, member in self._saved.members.items() if name == self._name}
+            self._disk.save_roster(Roster(members=own))
 
     def release(self) -> None:
         """Free the name at the end of the process."""
@@ -226,6 +233,13 @@ class Replica:
         self._has_unknown_data &= not self._is_open
         return loaded
 
+    def _record_commits(self) -> None:
+        """Send the commit count if it has changed, or if Redis has lost its data."""
+        roster_id, commits = self._saved.id, self.commits
+        if self._sent_commits != (roster_id, commits):
+            self._store.record_commits(self._name, commits)
+            self._sent_commits = roster_id, commits
+
     def _restored(self, roster: Roster) -> Roster:
         """Merge the saved copy into ``roster`` if Redis was emptied, or went back to an earlier state."""
         saved, holder = self._saved, self._lease.holder
@@ -245,7 +259,9 @@ class Replica:
                 roster = roster.after_loss(self._name)
             # The ingester was forgotten or upgraded, so nothing is known about the replicas of its data.
             replications = frozenset({unknown} if self._uploader.pending_parts() else ()) | self._admitted
-            return roster.with_member(self._name, RosterMember(incarnation, directory, replications=replications))
+            return roster.with_member(
+                self._name, RosterMember(incarnation, directory, self._former_zone, replications=replications)
+            )
         is_same_disk = member.incarnation == incarnation or (
             saved is not None and saved.incarnation == member.incarnation
         )
@@ -318,4 +334,4 @@ def _with_position(roster: Roster, entry: Instance | None, is_published: bool) -
     if is_published or checksum == recorded:
         return roster.with_position(entry.id, entry.zone, checksum)
     # An update of the roster makes the lifecycler draw new tokens and retry. That retry must not cause another update.
-    return roster if recorded is None else roster.with_position(entry.id, entry.zone, _MOVING)
+    return roster.with_position(entry.id, entry.zone, None if recorded is None else _MOVING)

@@ -145,8 +145,9 @@ def _of_roster(facts: HealthFacts) -> Iterator[HealthCause]:
         yield HealthCause(
             "repair",
             f"{_named(names)} may have the only copy of recent data, because {required[names[0]]}.",
-            "Stop no ingester until that data is uploaded, which happens automatically. If this persists, check on "
-            "/ring that uploads succeed, and that all processes have the same version and replication settings.",
+            f"Keep {'it' if len(names) == 1 else 'them'} running until the automatic upload is confirmed. "
+            "If this persists, check on /ring that uploads succeed, and that all processes have the same version and "
+            "replication settings.",
             names,
             passes=facts.is_young,
         )

@@ -113,13 +113,13 @@ class Roster:
             return self
         return self.after_loss(name, "was forgotten").without(name)
 
-    def with_position(self, name: str, zone: str, tokens_checksum: int) -> Roster:
+    def with_position(self, name: str, zone: str, tokens_checksum: int | None) -> Roster:
         """Record a member's place on the ring. A move can put two replicas in one zone, and changes shuffle shards."""
         member = self.members[name]
         if (member.zone, member.tokens_checksum) == (zone, tokens_checksum):
             return self
         moved = self.with_member(name, replace(member, zone=zone, tokens_checksum=tokens_checksum))
-        if member.tokens_checksum is None:
+        if member.tokens_checksum is None and member.zone in ("", zone):
             return moved
         return moved._with_repairs(list(self.members), f"{name} changed its zone or tokens")
 

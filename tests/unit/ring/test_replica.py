@@ -102,6 +102,15 @@ def test_a_disk_of_a_release_without_a_roster_is_not_taken_for_an_empty_one(
     assert cluster.repairing() == repairing
 
 
+def test_a_return_in_another_zone_starts_a_repair_even_after_a_complete_upload(cluster: ThreeZones) -> None:
+    machine = cluster.machines[2]
+    cluster.bucket.accepts_uploads = True
+    assert machine.process.stop(flushes=True)
+    machine.zone, cluster.bucket.accepts_uploads = "a", False
+    cluster.resume()
+    assert cluster.repairing() == {"a0", "b1"}
+
+
 def test_auto_forget_also_removes_a_member_without_a_ring_entry(cluster: ThreeZones) -> None:
     cluster.config = replace(cluster.config, auto_forget_seconds=61)
     cluster.restart(cluster.machines[1])

@@ -4,7 +4,7 @@ Invariants:
 
 1. A successful query has every acknowledged profile of which a copy still exists, exactly once.
 2. Losing the disk of an ingester that "can be taken down" loses nothing.
-3. A clone does not end an ingester that reaches Redis.
+3. One process serves under each name, and a clone does not end an ingester that reaches Redis.
 4. After the faults, health returns to ``ok``. With three replicas, queries then survive the loss of any ingester.
 
 The faults stay within the conditions in docs/explanation/guarantees.md.
@@ -255,6 +255,8 @@ class RingSimulation:
         processes = self._processes()
         for process in self.rng.sample(processes, len(processes)):
             self._tick_process(process)
+        serving = [process.name for process in self._processes() if process.is_reachable]
+        self._check(len(serving) == len(set(serving)), f"two of these processes share a name: {serving}")
         self._deliver()
         if self.rng.random() < 0.3:
             self.rng.choice(self.webs).refresh()
