@@ -6,6 +6,7 @@ import gzip
 import lzma
 import re
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -42,8 +43,7 @@ def profiles_of(push: bytes, received_ms: int) -> Iterator[RecordedProfile]:
             profile = profile_pb2.Profile.FromString(_inflated(sample.raw_profile))
             if labels["__name__"] == "memory" and "inuse_resident_space" not in profile.string_table:
                 continue
-            for pattern, folder in _FOLDERS:
-                profile.string_table[:] = [re.sub(pattern, folder, text) for text in profile.string_table]
+            profile.string_table[:] = list(map(_relocated, profile.string_table))
             yield RecordedProfile(received_ms, tuple(sorted(labels.items())), profile.SerializeToString())
 
 
@@ -58,6 +58,13 @@ def load(tenant: str) -> Recording:
     content = lzma.decompress((RECORDINGS / f"{tenant}.msgpack.xz").read_bytes())
     start_ms, profiles = msgspec.msgpack.decode(content, type=Recording)
     return Recording(start_ms, sorted(profiles))
+
+
+@cache
+def _relocated(text: str) -> str:
+    for pattern, folder in _FOLDERS:
+        text = re.sub(pattern, folder, text)
+    return text
 
 
 def _inflated(content: bytes) -> bytes:
