@@ -17,6 +17,7 @@ from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY,
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.stacks import CountedStack
 from ingest.insights.releases.analysis.code_lines import path_values
+from ingest.insights.service_stats.dependencies import read_callees
 from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE
 from ingest.profiles.call_types import (
     CALLS,
@@ -67,7 +68,9 @@ def diagnose(
     for symptom in sorted(filter(is_due, symptoms), key=lambda symptom: diagnoses[symptom.key].read_ms)[:_MAX_READS]:
         diagnoses[symptom.key] = replace(diagnoses[symptom.key], read_ms=now_ms, has_failed=True)
         with suppress(QueryRejectedError, UnavailableError):  # a message with fewer details is better than none
-            diagnoses[symptom.key] = _read(reader, tenant, symptom, now_ms)
+            diagnoses[symptom.key] = replace(
+                _read(reader, tenant, symptom, now_ms), onward=_read_onward(reader, tenant, symptom, links)
+            )
     explained = (with_diagnosis(symptom, diagnoses[symptom.key]) for symptom in symptoms)
     return [replace(symptom, callee=links.get(symptom.destination, "")) for symptom in explained]
 
@@ -122,6 +125,16 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
         destination=destination,
         statement=_operation_at(site, reader.profile(onset, QUERY_DURATION)),
     )
+
+
+def _read_onward(
+    reader: ProcessStateReader, tenant: str, symptom: Symptom, links: Mapping[str, str]
+) -> tuple[str, ...]:
+    if not (callee := links.get(symptom.destination)):
+        return ()
+    matchers = (Matcher(LABEL_SERVICE_NAME, "=", callee),)
+    called = read_callees(reader, Selection((tenant,), matchers, None, symptom.last_ms - _WINDOW_MS, symptom.last_ms))
+    return tuple(sorted({links.get(dependency.destination, "") for dependency in called} - {""}))
 
 
 def _read_labels(reader: ProcessStateReader, sel: Selection) -> dict[str, str | None]:

@@ -99,8 +99,15 @@ def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]
         saturated = [other for other in own if other.kind is SymptomKind.SATURATED]
         yield from (other for other in (*saturated, *occupants) if _may_share_queue(symptom, other))
     if symptom.callee:
-        mismatches = [(_mismatch(symptom, other), other) for other in by_service.get(symptom.callee, ())]
-        yield from (other for mismatch, other in sorted(mismatches, key=lambda pair: pair[0]) if mismatch < math.inf)
+        yield from _best_fits(symptom, by_service.get(symptom.callee, ()), math.inf)
+        # The service in between may have no finding, because its figures are noisier. Then the sizes must agree.
+        beyond = (other for service in symptom.diagnosis.onward for other in by_service.get(service, ()))
+        yield from _best_fits(symptom, (other for other in beyond if _began_together(symptom, other)), _UNMEASURED)
+
+
+def _best_fits(caller: Symptom, candidates: Iterable[Symptom], limit: float) -> list[Symptom]:
+    fitting = (callee for callee in candidates if _mismatch(caller, callee) < limit)
+    return sorted(fitting, key=lambda callee: _mismatch(caller, callee))
 
 
 def _may_share_queue(left: Symptom, right: Symptom) -> bool:

@@ -63,6 +63,7 @@ class Diagnosis(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     site: CallSite | None = None  #: the line with most of the time outside the pool
     destination: str = ""  #: what that line calls
     statement: str = ""  #: what that line executes
+    onward: tuple[str, ...] = ()  #: the services that its callee calls
 
 
 class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):

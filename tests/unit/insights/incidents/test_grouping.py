@@ -85,3 +85,9 @@ def test_the_route_that_holds_a_pool_is_the_culprit_although_it_mostly_waits_too
 
     assert group_symptoms([waiter, holder, report]) == [[report], [holder, waiter]]
     assert (holder.line, holder.destination) == ("ship (orders.py:25)", "carrier:443")
+
+
+@pytest.mark.parametrize(("onward", "groups"), [(("inventory",), 1), (("search",), 2)])
+def test_a_cascade_passes_through_a_service_without_a_finding(onward: tuple[str, ...], groups: int) -> None:
+    culprit, caller = linked([rise("inventory", "/price"), rise("gateway", "/a", calls=ORDERS)])
+    assert len(group_symptoms([culprit, with_diagnosis(caller, Diagnosis(onward=onward))])) == groups
