@@ -79,6 +79,7 @@ class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     episode_ms: int = 0  #: the start of the latest episode
     episodes: int = 1  #: more than one if the trouble ended and returned
     is_severe: bool = False
+    is_lasting: bool = False  #: the latest episode is more than a burst
     baseline_ms: tuple[int, int] = (0, 0)  #: the start and the end of the range that ``before`` describes
     release: str = ""  #: the release with which the change began; empty if there was no deploy
     site: CallSite | None = None  #: the line that accounts for the change

@@ -129,6 +129,7 @@ def _evidence(rise: Rise) -> Evidence:
         last_ms=rise.confirmed_ms if rise.is_severe and rise.confirmed_ms else rise.last_ms,
         episode_ms=rise.episodes[-1][0] if rise.episodes else rise.since_ms,
         episodes=max(1, len(rise.episodes)),
+        is_lasting=rise.is_lasting,
         is_severe=rise.is_severe,
         baseline_ms=rise.baseline_ms,
         release=rise.release if rise.is_deploy else "",

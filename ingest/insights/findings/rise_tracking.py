@@ -14,6 +14,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.totals import F64
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
 from ingest.insights.findings.findings import DestinationShare
 from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
@@ -35,11 +36,13 @@ from ingest.insights.findings.thresholds import (
     MIN_JOB_INTERVAL_MS,
     MIN_RISES,
     MIN_RUN_RISE,
+    NOTABLE_RISE_FACTOR,
     QUEUE_SPREADS,
     RELAPSE_MS,
     SEVERE_TIME,
     SUDDEN,
     UNPRECEDENTED,
+    URGENT_RISES,
     RisePattern,
     RiseSize,
 )
@@ -69,6 +72,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     interval_ms: int = 0  #: the usual time between two calls
     episodes: tuple[Period, ...] = ()
     confirmed_ms: int = 0  #: the end of the latest clearly high step; an episode lasts until its end is certain
+    is_lasting: bool = False  #: the latest episode is more than a burst or two
     is_over: bool = False
     is_severe: bool = False
     is_of_runs: bool = False  #: of a script
@@ -311,8 +315,9 @@ class RiseTracker:
         else:
             episodes = (*earlier, (start_ms, int(latest.ends[max(end, 1) - 1])))
         rise = replace(rise, episodes=tuple((start, min(stop, self.now_ms)) for start, stop in episodes))
-        clear_ends = latest.ends[usual.scores(latest, level) >= CLEAR_SCORE]
-        rise = replace(rise, confirmed_ms=min(int(clear_ends.max(initial=0)), self.now_ms))
+        scores = usual.scores(latest, level)
+        confirmed_ms = min(int(latest.ends[scores >= CLEAR_SCORE].max(initial=0)), self.now_ms)
+        rise = replace(rise, confirmed_ms=confirmed_ms, is_lasting=self._is_lasting(rise, latest, scores))
         if is_over or self._is_abandoned(rise):
             return replace(rise, is_over=True)
         high = steps[steps.overlaps(episodes) & (steps.starts >= rise.since_ms)]
@@ -324,6 +329,21 @@ class RiseTracker:
         if not rise.is_severe and self._is_severe(latest, usual):  # this may have another cause
             rise = replace(rise, is_severe=True, explained_ms=0)
         return replace(rise, after=high.mean, excess=excess)
+
+    def _is_lasting(self, rise: Rise, episode: StepTotals, scores: F64) -> bool:
+        """Count the high steps, because an episode's length includes the normal minutes between two bursts."""
+        if self._is_job(rise.interval_ms):
+            return len(episode) > 1
+        burst_steps = BURST_MS // MS_PER_MINUTE
+        if rise.after >= NOTABLE_RISE_FACTOR * rise.before and (
+            (scores[-3 * burst_steps :] >= CLEAR_SCORE / 2).sum() >= 2 * burst_steps
+            or (scores[-12 * burst_steps :] > 0).sum() >= 8 * burst_steps  # too few calls for clear steps
+        ):
+            return True
+        # Severe trouble cannot wait until two bursts in a row are ruled out.
+        latest = slice(-burst_steps - 1, None)
+        is_unbroken = len(episode) > burst_steps and (scores[latest] > 0).all() and scores[-1] >= CLEAR_SCORE
+        return bool(is_unbroken and np.median(episode.means[latest]) >= URGENT_RISES[self.measure].above(rise.before))
 
     def _is_abandoned(self, rise: Rise) -> bool:
         """Return whether the calls have stopped, so that no recovery will be seen."""

@@ -141,6 +141,14 @@ MAX_SEVERE_TOLERANCE: Final = 0.4
 CLEAR_SCORE: Final = 2.5
 #: A burst of three minutes touches four steps.
 BURST_MS: Final = 4 * MS_PER_MINUTE
+#: A smaller rise is listed, but sends no message.
+NOTABLE_RISE_FACTOR: Final = 1.75
+#: These rises send one as soon as they outlast a burst. A healthy queue has waits of a second now and then.
+URGENT_RISES: Final = {
+    Measure.DURATION: RiseSize(factor=9.0, added=0.9e9),
+    Measure.QUEUE_TIME: RiseSize(factor=9.0, added=3e9),
+    Measure.FAILURES: RiseSize(factor=1.0, added=0.35),
+}
 #: Two steps can show a severe rise. Two hours or two runs must both be clear, and the runs without precedent.
 SUDDEN: Final = RisePattern(min_evidence=11.0, max_score=10.0, min_score=-10.0)
 HOURLY: Final = SUDDEN._replace(min_evidence=15.0)

@@ -10,7 +10,6 @@ import xxhash
 from msgspec.structs import replace
 
 from ingest.alerting.rules.alerts import INCIDENT_LABEL, NEVER_NOTIFY
-from ingest.insights.findings.thresholds import BURST_MS
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Symptom, SymptomKind
 from ingest.insights.incidents.thresholds import (
@@ -201,8 +200,8 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
         may_be_muted or (may_get_better_cause and not incident.is_severe)
     ) and now_ms - incident.found_ms < CULPRIT_WAIT_MS:
         return False
-    return any(
-        symptom.last_ms - symptom.episode_ms > (BURST_MS if symptom.evidence else EXACT_BURST_MS)
-        or symptom.episodes >= RECURRING_EPISODES
-        for symptom in current
-    )
+    return any(_is_lasting(symptom) or symptom.episodes >= RECURRING_EPISODES for symptom in current)
+
+
+def _is_lasting(symptom: Symptom) -> bool:
+    return symptom.evidence.is_lasting if symptom.evidence else symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS

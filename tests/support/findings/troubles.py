@@ -34,7 +34,8 @@ def rise(service: str, route: str, minutes: float = 5, calls: str = "", sql: str
         "statement": sql,
         "destinations": (DestinationShare(calls, 0.9),) if calls else (),
     }
-    evidence = Evidence(**defaults | fields)
+    is_lasting = defaults["last_ms"] - fields.get("episode_ms", since_ms) > 4 * MINUTE_MS
+    evidence = Evidence(**defaults | fields, is_lasting=is_lasting)
     subject, text = f"{service} {route} {evidence.measure}", f"{service} got slower."
     return Finding(kind=FindingKind.RISE, subject=subject, service=service, text=text, path="/", evidence=(evidence,))
 
