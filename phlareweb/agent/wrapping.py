@@ -103,10 +103,13 @@ _WRAPPER = """\
 
 
 def wrap(owner: Any, name: str, **hooks: Unpack[Hooks]) -> None:
-    """Replace a function of a module, or a method of a class, with its wrapper."""
+    """Replace a function of a module, or a method of a class, with its wrapper.
+
+    A mock in the place of a method stays, because it does not expect the ``self`` that a wrapper would receive.
+    """
     if type(method := vars(owner).get(name)) in (classmethod, staticmethod):
         setattr(owner, name, type(method)(wrapper(method.__func__, **hooks)))
-    else:
+    elif method is None or not isinstance(owner, type) or hasattr(type(method), "__get__"):
         setattr(owner, name, wrapper(getattr(owner, name), **hooks))
 
 

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-_LOOPBACK = (None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::")
+_LOOPBACK = (None, "", "localhost", "localhost.", "127.0.0.1", "::1", "0.0.0.0", "::")
 
 
 def _audit(event, arguments):

@@ -44,7 +44,7 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
     def execute(dialect: Any, _cursor: Any, statement: Any) -> Timing | None:
         return timed(profiler, QUERY, classify_async if dialect.is_async else classify, (statement, dialect.name))
 
-    def hook_dialects(dialect_class: type) -> None:
+    def hook_dialects(dialect_class: Any) -> None:
         if not is_hooked.get(dialect_class):
             is_hooked.set(dialect_class, True)
             for name in vars(dialect_class).keys() & {"do_execute", "do_execute_no_params", "do_executemany"}:

@@ -33,6 +33,7 @@ from phlareweb.agent.process import installed_profiler
 REPLACED = ("gc.enable", "gc.disable", "gc.isenabled")
 #: Importing these would make the process a uWSGI master.
 NOT_IMPORTED = ("pyuwsgi", "uwsgidecorators")
+COMPILED_DEPENDENCIES = {"celery.bin.celery": "wcwidth", "sqlalchemy.ext.asyncio": "greenlet"}
 CLASSES = (TimeLimitError, TimeoutError, ValueError, KeyError, RuntimeError, KeyboardInterrupt, TypeError)
 
 visited_by_steps = defaultdict(set)
@@ -64,7 +65,8 @@ class OriginalError(Exception):
     """Raised by the function that a hook wraps."""
 
 
-def is_wanted(package):
+def is_wanted(module):
+    package = COMPILED_DEPENDENCIES.get(module) or module.partition(".")[0]
     return package in sys.stdlib_module_names or (
         package in packages if packages else importlib.util.find_spec(package)
     )
@@ -203,7 +205,7 @@ if __name__ == "__main__":
         DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
     )
     for hooked in list(installed_profiler().import_hooks._hooks):
-        if hooked not in NOT_IMPORTED and is_wanted(hooked.partition(".")[0]):
+        if hooked not in NOT_IMPORTED and is_wanted(hooked):
             importlib.import_module(hooked)
 
     attempts, faults = {}, []
