@@ -1,7 +1,7 @@
-"""The demo's push schedule: a small shop with six services in two regions, and a load that rises and falls.
+"""The demo's push schedule: a small shop with seven services in two regions, and a load that rises and falls.
 
-Two services get a worse release at the same time, one leaks memory, and one slows down later without a deploy.
-The schedule is a pure function of time and of that release time, so a second run pushes identical
+Two services get a worse release at the same time, one leaks memory, and one slows down later without a deploy, and
+with it its caller. The schedule is a pure function of time and of that release time, so a second run pushes identical
 profiles, which the server deduplicates, and ``--follow`` continues the same curves.
 """
 

@@ -59,10 +59,16 @@ def _tracking(version: str, *more_names: str) -> list[Source]:
 
 
 def _payments(state: str) -> list[Source]:
-    """Return the profiles of the payments with a usual or a slow fraud check. They cover half a cycle of the load."""
+    """Return the profiles of the payments and their gateway, with a usual or a slow fraud check."""
     pattern, labels = f"{state}/process_cpu-{{}}.pb.gz", (("version", "3.1.0"),)
     cpu = Source(f"payments_{state}", pattern, "python", "phlare run", "payments", "process_cpu", labels, first=7)
-    return _uploads(replace(cpu, count=COUNT // 2), "outgoing")
+    cpu = replace(cpu, count=COUNT // 2)
+    gateway = replace(
+        cpu, kind=f"gateway_{state}", pattern=f"gateway_{pattern}", service="gateway", labels=(("version", "5.2.0"),)
+    )
+    # The gateway's uploads accompany those of the payments, so that the calls of both sides fit.
+    callers = (replace(source, sent_with=cpu.kind) for source in _uploads(gateway, "outgoing"))
+    return [*_uploads(cpu, "outgoing", "call_hosts"), *callers]
 
 
 SOURCES = (

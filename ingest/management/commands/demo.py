@@ -76,7 +76,7 @@ class Command(BaseCommand):
             if start_ns < incident_ns < end_ns and not stop.is_set() and not tally.not_stored:
                 minutes = (end_ns - incident_ns) // NS_PER_SECOND // 60
                 print(
-                    f"an incident to look into: payments slowed down {minutes} min ago, without a deploy",
+                    f"an incident to look into: payments slowed down {minutes} min ago, and with it the gateway",
                     file=sys.stderr,
                 )
             if rejection := client.add_rules(NAMESPACE, GROUP):

@@ -16,8 +16,11 @@ from ingest.insights.findings.releases import judge_releases
 from ingest.insights.findings.rise_findings import rise_findings
 from ingest.insights.findings.rises import RiseCheck
 from ingest.insights.findings.stalls import StallCheck
+from ingest.insights.incidents.watch import update_incidents
+from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
+from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
 from tests.support.promql.scripts import LoadedSeries
@@ -85,3 +88,21 @@ def test_the_leak_of_the_storefront_is_named(minute: int) -> None:
         r"Memory of storefront only grows: from .* MiB to \d{3} MiB in \d\d minutes\. handleHome allocates most .*",
         finding.text,
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 13))
+def test_the_demo_shows_one_cascade_and_notifies_no_one(minute: int) -> None:
+    now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
+    querier, findings = demo_hour(now_ms, [*PAYMENTS, *TRACKING]).querier(), []
+    for service in ("gateway", "payments", "tracking"):
+        check = RiseCheck(querier, HourlySeriesCache(), CallKinds(""), TENANT, "version", service, now_ms)
+        findings += rise_findings(service, check.rises((), has_runs=False).rises)
+    reader = ProcessStateReader(querier)
+    links = match_destinations(read_traffic(reader, TENANT, now_ms))
+
+    incidents = update_incidents(reader, TENANT, [], findings, links, now_ms)
+
+    assert links == {"pay.internal:8080": "payments", "bank:8080": "", "fraud-check:8080": ""}
+    assert sorted(incident.services for incident in incidents) == [["payments", "gateway"], ["tracking"]]
+    assert all(incident.is_muted and not incident.fired_ms for incident in incidents)

@@ -1,6 +1,6 @@
-"""Stands in for the bank and the fraud check, and sends requests to the payments at a rate that rises and falls.
+"""Stands in for the bank and the fraud check, and sends requests to the gateway at a rate that rises and falls.
 
-python traffic.py 8001 8101 0.03 160      the payments' port, its own, a fraud check's seconds, the seconds to run
+python traffic.py 8000 8101 0.03 160      the gateway's port, its own, a fraud check's seconds, the seconds to run
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def main(port: int, partners_port: int, seconds: float) -> None:
         for number in count(1):
             if due >= seconds:
                 return
-            pool.submit(post, port, f"/{'payments' if number % REFUND_EVERY else 'refunds'}?order={number}")
+            pool.submit(post, port, f"/{'purchases' if number % REFUND_EVERY else 'cancellations'}?order={number}")
             due += 1 / (QUIET + (BUSY - QUIET) * (0.5 - 0.5 * math.cos(2 * math.pi * due / CYCLE_SECONDS)))
             time.sleep(max(0.0, started + due - time.monotonic()))
 
