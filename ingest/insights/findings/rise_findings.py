@@ -126,7 +126,7 @@ def _evidence(rise: Rise) -> Evidence:
         before=rise.before,
         after=rise.after,
         since_ms=rise.since_ms,
-        last_ms=rise.confirmed_ms if rise.is_severe and rise.confirmed_ms else rise.last_ms,
+        last_ms=rise.confirmed_ms or rise.last_ms,
         episode_ms=rise.episodes[-1][0] if rise.episodes else rise.since_ms,
         episodes=max(1, len(rise.episodes)),
         is_lasting=rise.is_lasting,

@@ -36,6 +36,7 @@ from ingest.insights.findings.thresholds import (
     MIN_JOB_INTERVAL_MS,
     MIN_RISES,
     MIN_RUN_RISE,
+    NOTABLE_JOB_FACTOR,
     NOTABLE_RISE_FACTOR,
     QUEUE_SPREADS,
     RELAPSE_MS,
@@ -71,7 +72,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     baseline_ms: Period = (0, 0)
     interval_ms: int = 0  #: the usual time between two calls
     episodes: tuple[Period, ...] = ()
-    confirmed_ms: int = 0  #: the end of the latest clearly high step; an episode lasts until its end is certain
+    confirmed_ms: int = 0  #: the end of the latest high step; an episode lasts until its end is certain
     is_lasting: bool = False  #: the latest episode is more than a burst or two
     is_over: bool = False
     is_severe: bool = False
@@ -316,7 +317,7 @@ class RiseTracker:
             episodes = (*earlier, (start_ms, int(latest.ends[max(end, 1) - 1])))
         rise = replace(rise, episodes=tuple((start, min(stop, self.now_ms)) for start, stop in episodes))
         scores = usual.scores(latest, level)
-        confirmed_ms = min(int(latest.ends[scores >= CLEAR_SCORE].max(initial=0)), self.now_ms)
+        confirmed_ms = min(int(latest.ends[scores > 0].max(initial=0)), self.now_ms)
         rise = replace(rise, confirmed_ms=confirmed_ms, is_lasting=self._is_lasting(rise, latest, scores))
         if is_over or self._is_abandoned(rise):
             return replace(rise, is_over=True)
@@ -332,8 +333,8 @@ class RiseTracker:
 
     def _is_lasting(self, rise: Rise, episode: StepTotals, scores: F64) -> bool:
         """Count the high steps, because an episode's length includes the normal minutes between two bursts."""
-        if self._is_job(rise.interval_ms):
-            return len(episode) > 1
+        if self._is_job(rise.interval_ms) and len(episode) > 1 and rise.after >= NOTABLE_JOB_FACTOR * rise.before:
+            return True
         burst_steps = BURST_MS // MS_PER_MINUTE
         if rise.after >= NOTABLE_RISE_FACTOR * rise.before and (
             (scores[-3 * burst_steps :] >= CLEAR_SCORE / 2).sum() >= 2 * burst_steps

@@ -142,7 +142,9 @@ CLEAR_SCORE: Final = 2.5
 #: A burst of three minutes touches four steps.
 BURST_MS: Final = 4 * MS_PER_MINUTE
 #: A smaller rise is listed, but sends no message.
-NOTABLE_RISE_FACTOR: Final = 1.75
+NOTABLE_RISE_FACTOR: Final = 1.9
+#: From this factor on, a job sends one at its second run.
+NOTABLE_JOB_FACTOR: Final = 4.5
 #: These rises send one as soon as they outlast a burst. A healthy queue has waits of a second now and then.
 URGENT_RISES: Final = {
     Measure.DURATION: RiseSize(factor=9.0, added=0.9e9),

@@ -117,9 +117,11 @@ def worst_first(incidents: Iterable[Incident]) -> list[Incident]:
 
 
 def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
-    """Count the episodes of a symptom whose finding does not. Each death is one."""
-    if previous is None or symptom.evidence:
+    """Add what a finding forgets: its figure before the recovery, or its episodes. Each death is an episode."""
+    if previous is None:
         return symptom
+    if symptom.evidence:  # until its end is certain, the mean of a rise includes the minutes after the recovery
+        return symptom if symptom.last_ms > previous.last_ms else replace(symptom, change=previous.change)
     is_death = symptom.kind is SymptomKind.DYING
     has_returned = symptom.last_ms > previous.last_ms if is_death else previous.is_over
     return replace(
@@ -200,8 +202,10 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
         may_be_muted or (may_get_better_cause and not incident.is_severe)
     ) and now_ms - incident.found_ms < CULPRIT_WAIT_MS:
         return False
-    return any(_is_lasting(symptom) or symptom.episodes >= RECURRING_EPISODES for symptom in current)
+    return any(map(_persists, current))
 
 
-def _is_lasting(symptom: Symptom) -> bool:
-    return symptom.evidence.is_lasting if symptom.evidence else symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS
+def _persists(symptom: Symptom) -> bool:
+    if symptom.evidence:  # needs one more episode, because bursts are so common that three can coincide
+        return symptom.evidence.is_lasting or symptom.episodes > RECURRING_EPISODES
+    return symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS or symptom.episodes >= RECURRING_EPISODES
