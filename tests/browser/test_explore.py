@@ -41,7 +41,7 @@ def test_explore_opens_with_the_flame_graph_of_the_first_service(page: Page) -> 
     explore(page)
     # The order is fixed, but services that other tests have pushed may appear in between.
     expect(page.locator("#services .name")).to_contain_text(
-        ["All services", "billing", "catalog", "checkout", "payments", "storefront"]
+        ["All services", "billing", "catalog", "checkout", "gateway", "payments", "storefront"]
     )
     expect(page.locator("#services [aria-pressed=true] .name")).to_have_text("billing")
     expect(page.locator("#facts")).to_have_text(re.compile(r"\d.* in \d+ profiles? · [\d,]+ frames"))

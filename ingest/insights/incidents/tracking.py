@@ -88,6 +88,9 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
     members: dict[str, list[Symptom]] = {incident.id: [] for incident in unclosed}
     # An incident that has notified keeps its culprit even if another explains it, or it would be reported as over.
     announced = {incident.culprit.key: incident for incident in unclosed if incident.fired_ms}
+    # A victim may stay listed after its incident has closed, if it has too few calls to prove its recovery.
+    settled = {(symptom.key, symptom.last_ms) for incident in closed for symptom in incident.symptoms}
+    symptoms = [symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled]
     opened = []
     for group in group_symptoms(_continued(symptom, previous.get(symptom.key)) for symptom in symptoms):
         matches = [incident for incident in unclosed if _is_continued_by(incident, group)]
@@ -172,13 +175,18 @@ def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
     return replace(incident, symptoms=tuple(symptoms), since_ms=since_ms)
 
 
+def _goes_on(symptom: Symptom, culprit: Symptom, now_ms: int) -> bool:
+    """Return whether a symptom keeps its incident open. Deaths and mild rises stay listed after their end."""
+    if symptom.is_over or symptom is culprit:
+        return not symptom.is_over
+    has_ended_too = culprit.is_over and symptom.last_ms < min(
+        culprit.last_ms + CULPRIT_WAIT_MS, now_ms - CULPRIT_WAIT_MS
+    )
+    return symptom.kind is not SymptomKind.DYING and not has_ended_too
+
+
 def _advanced(incident: Incident, now_ms: int) -> Incident:
-    # Deaths are listed for some minutes, which must not prolong the incident that caused them.
-    current = [
-        symptom
-        for symptom in incident.symptoms
-        if not symptom.is_over and (symptom.kind is not SymptomKind.DYING or symptom is incident.culprit)
-    ]
+    current = [symptom for symptom in incident.symptoms if _goes_on(symptom, incident.culprit, now_ms)]
     if current:
         incident = replace(incident, quiet_ms=0)
         if not incident.fired_ms and _is_due(incident, current, now_ms):
@@ -202,7 +210,7 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
         may_be_muted or (may_get_better_cause and not incident.is_severe)
     ) and now_ms - incident.found_ms < CULPRIT_WAIT_MS:
         return False
-    return any(map(_persists, current))
+    return any(_persists(symptom) for symptom in current if now_ms - symptom.last_ms < RECURRENCE_MS)
 
 
 def _persists(symptom: Symptom) -> bool:
