@@ -11,6 +11,7 @@ import argparse
 import http.client
 import itertools
 import json
+import re
 import selectors
 import statistics
 import sys
@@ -100,6 +101,14 @@ class BenchQuery:
             raise RuntimeError(f"{server.name} responded to {self.method} with {status}: {content[:500]!r}")
         return took_ms, self._total(content)
 
+    def sent_total(self, sent: Sequence[hour.Push], start_ms: int, end_ms: int) -> dict[str, int]:
+        """Return the CPU time that was sent, under the key ``sent``, if the query sums exactly this range."""
+        if not self.method.startswith("SelectMerge"):
+            return {}
+        wanted = set(re.findall(r'(\w+)="([^"]*)"', self.arguments["labelSelector"]))
+        selected = (push for push in sent if start_ms <= push.time_ms <= end_ms and wanted <= push.labels.items())
+        return {"sent": sum(push.cpu_ns for push in selected)}
+
     def _total(self, content: bytes) -> int:
         if self.method == "SelectMergeProfile":
             return sum(sample.value[0] for sample in profile_pb2.Profile.FromString(content).sample)
@@ -175,9 +184,9 @@ def in_turns(servers: Sequence[ProfileServer], round_number: int) -> Iterator[Pr
     yield from orders[round_number * 7 % len(orders)]
 
 
-def fill(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, start_ms: int, rounds: int) -> None:
+def fill(table: RatioTable, servers: Sequence[ProfileServer], sent: Sequence[hour.Push], rounds: int) -> None:
     """Push the same profiles to all servers, and print what that costs."""
-    pushes = hour.requests(profiles, start_ms * 10**6, _LENGTH_MS * 10**6)
+    profiles, pushes = len(sent), (push.request for push in sent)
     before = {server: cpu_seconds(server.processes()) for server in servers}
     rates: dict[ProfileServer, list[float]] = {server: [] for server in servers}
     for number in range(rounds):
@@ -233,15 +242,17 @@ def _push_all(server: ProfileServer, pushes: Sequence[bytes]) -> None:
         show(f"recordings: retried, {server.name}", rejected.total(), "pushes", "<= 0", f"by status: {dict(rejected)}")
 
 
-def bench_queries(table: RatioTable, servers: Sequence[ProfileServer], when: str, start_ms: int, rounds: int) -> bool:
-    """Time each query after one round of warm-up. Return whether all servers gave the same totals."""
-    agree = True
+def bench_queries(
+    table: RatioTable, servers: Sequence[ProfileServer], when: str, sent: Sequence[hour.Push], rounds: int
+) -> bool:
+    """Time each query after one round of warm-up. Return whether all servers gave the totals that were sent."""
+    agree, start_ms = True, sent[0].time_ms
     for query in QUERIES:
         took: dict[ProfileServer, list[float]] = {server: [] for server in servers}
         differences = []
         for number in range(1 + rounds):
             from_ms = start_ms + (number + 1) * (_LENGTH_MS - _RANGE_MS) // (rounds + 2) + len(when)
-            totals = {}
+            totals = query.sent_total(sent, from_ms, from_ms + _RANGE_MS)
             for server in in_turns(servers, number):
                 took_ms, totals[server.name] = query.send(server, from_ms, from_ms + _RANGE_MS)
                 took[server] += [took_ms] if number else []
@@ -268,19 +279,22 @@ def flush(server: ProfileServer) -> None:
     wait_for(lambda: not any(one["head_profiles"] for one in ingester_statuses(cluster)), 120, "all heads are blocks")
 
 
-def bench_reads(table: RatioTable, servers: Sequence[ProfileServer], profiles: int, rounds: int) -> None:
+def bench_reads(
+    table: RatioTable, servers: Sequence[ProfileServer], profiles: int, rounds: int, files: Sequence[Path]
+) -> None:
     """Fill the servers, and query them right after the pushes and after a flush."""
     start_ms = time.time_ns() // 10**6 - _LENGTH_MS - 60_000
     show("recordings: profiles", profiles, "profiles")
-    fill(table, servers, profiles, start_ms, rounds)
-    agree = bench_queries(table, servers, "after the pushes", start_ms, 3 * rounds)
+    sent = list(hour.pushes(profiles, start_ms, _LENGTH_MS, files))
+    fill(table, servers, sent, rounds)
+    agree = bench_queries(table, servers, "after the pushes", sent, 3 * rounds)
     for server in servers:
         if server.cluster:
             status = ingester_statuses(server.cluster)[0]
             show(f"after the pushes: heads of an ingester, {server.name}", status["head_bytes"], "B", ">= 1")
             show(f"after the pushes: blocks of an ingester, {server.name}", status["local_blocks"], "blocks", ">= 1")
         flush(server)
-    agree &= bench_queries(table, servers, "after a flush", start_ms, 3 * rounds)
+    agree &= bench_queries(table, servers, "after a flush", sent, 3 * rounds)
     show("all totals agree", agree, "", ">= 1")
     stored = {one: [directory_bytes(one.data_dir) / one.replicas / profiles] for one in servers if one.data_dir}
     table.add("stored per replica", "B/push", stored, dict.fromkeys((1, 3), "<= 0.31"))
@@ -331,6 +345,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[ProfileServer]]:
     parser.add_argument(
         "--rounds", type=int, default=sized(7, 1), help="rounds of pushes; queries have three times as many"
     )
+    parser.add_argument("--files", type=Path, nargs="+", default=[], help="pprof files to query: Go, Java, then any")
     parser.add_argument("--connections", type=int, default=16)
     parser.add_argument("--profile", choices=PROFILES, default="go", help="what is pushed; python has sample labels")
     arguments = parser.parse_args()
@@ -367,7 +382,7 @@ def main() -> None:
         table = RatioTable(servers)
         stack.callback(table.show)  # also after a failure
         if arguments.profiles:
-            bench_reads(table, servers, arguments.profiles, arguments.rounds)
+            bench_reads(table, servers, arguments.profiles, arguments.rounds, arguments.files)
         if arguments.seconds:
             bench_pushes(table, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
 

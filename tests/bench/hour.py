@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import gzip
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from ingest.api.proto import profile_pb2
-from ingest.demo.library import DemoRecording, load_recordings
+from ingest.demo.library import load_recordings
 from tests.bench.load import packed, request
 
 CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -34,20 +35,37 @@ _VARIANTS = 40
 _SHARE, _MAX_FACTOR = 0.7, 5
 
 
-def requests(profiles: int, start_ns: int, length_ns: int) -> Iterator[bytes]:
-    """Yield ``profiles`` push requests in time order. The same arguments give the same requests."""
+class Push(NamedTuple):
+    """A push request, and what it adds to the results of queries."""
+
+    request: bytes
+    labels: dict[str, str]
+    time_ms: int
+    cpu_ns: int
+
+
+def pushes(profiles: int, start_ms: int, length_ms: int, files: Sequence[Path] = ()) -> Iterator[Push]:
+    """Yield ``profiles`` pushes in time order. The same arguments give the same pushes.
+
+    ``files`` are gzipped pprof files, which the services send in place of the recordings, in the order of ``SERVICES``.
+    """
     recordings = load_recordings()
     random = np.random.default_rng(0)
     senders = []
-    for service, kind in SERVICES.items():
-        own = [one for one in recordings if one.kind == kind]
-        senders.append((service, own[0].labels["__name__"], _variants(_combined(own), random)))
+    for number, (service, kind) in enumerate(SERVICES.items()):
+        own = [recording for recording in recordings if recording.kind == kind]
+        if files:
+            whole = _combined([files[number % len(files)].read_bytes()])
+            name = "memory" if "inuse_space" in whole.string_table else "process_cpu"
+        else:
+            whole, name = _combined([recording.raw() for recording in own]), own[0].labels["__name__"]
+        senders.append((service, name, list(_variants(whole, name, random))))
     for number in range(profiles):
         service, name, variants = senders[number % len(senders)]
-        at = variants[random.integers(_VARIANTS)]
-        yield request(
-            _labels(name, service, number // len(senders) % PODS), at(start_ns + number * length_ns // profiles)
-        )
+        stamped, cpu_ns = variants[random.integers(_VARIANTS)]
+        labels = _labels(name, service, number // len(senders) % PODS)
+        time_ms = start_ms + number * length_ms // profiles
+        yield Push(request(labels, stamped(time_ms * 10**6)), dict(labels), time_ms, cpu_ns)
 
 
 def pod_name(service: str, pod: int) -> str:
@@ -66,9 +84,15 @@ def _labels(name: str, service: str, pod: int) -> list[tuple[str, str]]:
     ]
 
 
-def _variants(whole: profile_pb2.Profile, random: np.random.Generator) -> list[Callable[[int], bytes]]:
-    """Return functions that each build one variant of the profile for a given timestamp."""
-    found = []
+def _variants(
+    whole: profile_pb2.Profile, name: str, random: np.random.Generator
+) -> Iterator[tuple[Callable[[int], bytes], int]]:
+    """Yield functions that each build one variant of the profile for a given timestamp, with its CPU time."""
+    *types, period = (
+        f"{whole.string_table[kind.type]}:{whole.string_table[kind.unit]}"
+        for kind in (*whole.sample_type, whole.period_type)
+    )
+    cpu_columns = [column for column, kind in enumerate(types) if f"{name}:{kind}:{period}" == CPU_TYPE]
     for _ in range(_VARIANTS):
         variant = profile_pb2.Profile()
         variant.CopyFrom(whole)
@@ -78,11 +102,11 @@ def _variants(whole: profile_pb2.Profile, random: np.random.Generator) -> list[C
             if factor:
                 variant.sample.append(sample)
                 variant.sample[-1].value[:] = [value * factor for value in sample.value]
-        found.append(packed(variant.SerializeToString()))
-    return found
+        cpu_ns = sum(sample.value[column] for column in cpu_columns for sample in variant.sample)
+        yield packed(variant.SerializeToString()), cpu_ns
 
 
-def _combined(recordings: Sequence[DemoRecording]) -> profile_pb2.Profile:
+def _combined(recordings: Sequence[bytes]) -> profile_pb2.Profile:
     """Return one profile, without a timestamp, that has the samples of all recordings and each symbol once."""
     whole = profile_pb2.Profile()
     strings = {"": 0}
@@ -97,7 +121,7 @@ def _combined(recordings: Sequence[DemoRecording]) -> profile_pb2.Profile:
         return ids[key]
 
     for recording in recordings:
-        part = profile_pb2.Profile.FromString(gzip.decompress(recording.raw()))
+        part = profile_pb2.Profile.FromString(gzip.decompress(recording))
         string = [strings.setdefault(text, len(strings)) for text in part.string_table]
         _renumber([*part.sample_type, part.period_type], string, "type", "unit")
         _renumber(part.mapping, string, "filename", "build_id")
