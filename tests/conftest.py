@@ -92,7 +92,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(optionalhook=True)  # some tests run pytest without xdist
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
     stage = _stage(config)
-    return stage and (stage.workers or len(os.sched_getaffinity(0)) + 1)
+    return stage and (stage.workers or len(os.sched_getaffinity(0)))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -25,7 +25,7 @@ class Stage:
     minutes: int = 0
     #: Files and folders that cannot change its result. Test files of other stages count only if they are imported.
     ignores: tuple[str, ...] = ()
-    #: Parallel pytest workers; 0 for one more than there are cores. Tests of real servers mostly wait.
+    #: Parallel pytest workers; 0 for one per core. Tests of real servers mostly wait.
     workers: int = 0
     #: Whether its markers are written in its test files, so that other files need not be imported.
     has_literal_markers: bool = False
@@ -61,7 +61,7 @@ STAGES = (
     Stage("docs", command="make docs && git --no-pager diff --exit-code -- docs/reference"),
     Stage("unit", ("tests", "tests/integration/test_smoke.py"), command="make test"),
     Stage("lint", command="make lint"),
-    Stage("external", _below("tests", "unit django fuzz ci"), markers=("external", "slow")),
+    Stage("external", _below("tests", "unit django fuzz ci"), markers=("external", "slow"), workers=3),
     Stage("integration", ("tests/integration",), workers=5),
     Stage("alone", ("tests/integration",), markers=("alone",), workers=4, has_literal_markers=True),
     Stage("journey", ("tests/browser/test_real_service.py",), workers=1),

@@ -24,7 +24,7 @@ from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
 from tests.support.querying.memory_sources import TENANT
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
 SHOP, RANGE = '{service_name="shop"}', {"from": START_MS, "until": START_MS + HOUR_MS}
 SEARCH, EXPORT = Route("/<b>search", 0.5, 90), Route("export", 0.1, 400, 900, 7)

@@ -8,6 +8,8 @@ from django.http import HttpResponse
 from tests.django.access.conftest import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, SIGN_IN, UNKNOWN, Kind, Persona, admin_paths, expected
 
+pytestmark = pytest.mark.slow
+
 
 def verdict(response: HttpResponse) -> str:
     """Classify a response as an access outcome."""
@@ -16,7 +18,6 @@ def verdict(response: HttpResponse) -> str:
     return {401: UNKNOWN, 403: FORBIDDEN}.get(response.status_code, IN)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", Kind)
 def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> None:
     """One site serves all routes of a kind, because they have the same audience."""

@@ -18,6 +18,8 @@ from tests.django.api.conftest import Site
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import strict
 
+pytestmark = pytest.mark.slow
+
 
 def test_healthz_succeeds_in_every_state(site: Site) -> None:
     with processes.override(health_watch=FixedHealth(away={Service.REDIS: 1})):

@@ -24,7 +24,7 @@ from ingest.storage.files.errors import BucketError
 from ingest.storage.files.fs import escape_component
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
 
 def meta(number: int, tenant: str = "Team A") -> BlockMeta:
@@ -81,7 +81,6 @@ def uploaded(*blocks: BlockMeta) -> MemoryBucket:
     return bucket
 
 
-@pytest.mark.slow
 def test_a_rebuild_restores_an_emptied_catalogue() -> None:
     bucket = uploaded(*(meta(number) for number in range(450)), meta(1000, "anonymous"))
     before = rows()
@@ -91,7 +90,6 @@ def test_a_rebuild_restores_an_emptied_catalogue() -> None:
     assert len(before) == 451
 
 
-@pytest.mark.slow
 def test_missing_rows_are_added_and_nothing_else_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = uploaded(*(meta(number) for number in range(450)))
     before = rows()

@@ -21,6 +21,8 @@ from tests.support.profiles.python_stacks import python_stack
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample
 
+pytestmark = pytest.mark.slow
+
 #: Both ends of the range. The profiles start at its beginning.
 HOURS = 96
 RANGE = {"from": START_MS, "until": START_MS + HOURS * MS_PER_HOUR}
@@ -83,7 +85,6 @@ def test_rollups_serve_compacted_blocks_and_profiles_serve_the_last_hours(days: 
     assert [blocks for op, blocks in days.reads if op is ReadOp.MERGE] == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "parameters", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str
 )
@@ -173,7 +174,6 @@ def test_the_page_summarizes_costs_and_links_to_the_source_in_the_same_tenant(da
     assert parameters == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parameters", "said"),
     [

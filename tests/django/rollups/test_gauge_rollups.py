@@ -19,6 +19,8 @@ from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.django.rollups.conftest import START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 
+pytestmark = pytest.mark.slow
+
 HEAP = (SampleType("inuse_space", "bytes"),)
 TYPE = parse_profile_type("memory:inuse_space:bytes:cpu:nanoseconds")
 DAY = 24 * 60  #: minutes
@@ -68,7 +70,6 @@ def forget_times(scene: Scene, folder: Path) -> None:
         RollupRecord.objects.filter(ulid=key.split("/")[-2]).update(**{column: size}, gauge_version=0)
 
 
-@pytest.mark.slow
 def test_a_gauge_is_the_sum_over_instances(week: Scene) -> None:
     assert [total(week, *between) for between in RANGES] == [150] * 3
     week.reads.clear()
@@ -85,7 +86,6 @@ def test_the_history_of_a_function_has_averages(week: Scene) -> None:
         assert {(one.self_value, one.total_value, one.whole) for one in line.points} == {(120, 120, 150)}
 
 
-@pytest.mark.slow
 def test_rollups_of_earlier_versions_count_as_one_process_per_release(week: Scene, tmp_path: Path) -> None:
     forget_times(week, tmp_path)
     assert [total(week, *between) for between in RANGES] == [150] * 3
@@ -103,7 +103,6 @@ def hourly(scene: Scene) -> set[int]:
     return {one.whole for one in line.points}
 
 
-@pytest.mark.slow
 def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Path) -> None:
     scene.now_ns = START_NS + 9 * NS_PER_DAY
     for day in range(MAX_REBUILDS + 1):

@@ -28,7 +28,7 @@ from tests.support.model.workload import DAY_MS
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, line_rows, text_of
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
 END_MS = START_MS + DAY_MS
 MARKUP = "<i>"

@@ -41,6 +41,8 @@ from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.profiles.stack_model import read_profile
 from tests.support.storage.merging import ulids
 
+pytestmark = pytest.mark.slow
+
 TENANT = "team-a"
 START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 10**6
@@ -202,7 +204,6 @@ def test_compaction_removes_deleted_groups_and_their_labels(blocks, tmp_path):
     assert {value for one in merged for value in one.label_sets.label_values("route")} == {"/a", "/b"}
 
 
-@pytest.mark.slow
 def test_retention_rules_divide_rows_and_late_replicas_still_count_once(blocks, tmp_path):
     hours = compacted(blocks, tmp_path, periods=RULES)
     for block in hours:

@@ -11,6 +11,8 @@ from ingest.insights.calls.steps import step_length_ms
 from tests.support.comparing.traffic import BACKGROUND_CORES, Route, Traffic
 from tests.support.querying.memory_sources import NOW_MS
 
+pytestmark = pytest.mark.slow
+
 SHOP, HOUR, STEP_MS = '{service_name="shop"}', (0, 3600), 120_000
 CART, SEARCH = Route("/cart", 0.6, 20, 30, 3), Route("/search", 0.3, 90)
 NEVER = (0, 0)
@@ -40,7 +42,6 @@ def test_counts_and_cpu_time_equal_the_ledger_on_uneven_pods() -> None:
     assert outside_ns == pytest.approx(BACKGROUND_CORES * (3590 + 1200 + 800) * 1e9, rel=0.01)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("counting", [NEVER, (1790, 3600), (0, 1690), (1000, 1500)])
 def test_cpu_time_without_counts_is_not_divided(counting: tuple[int, int]) -> None:
     traffic = Traffic().run(HOUR, [Route("/cart", 0.1, 20)], pod="a")
@@ -66,7 +67,6 @@ def test_a_selector_may_name_a_route_but_no_label_that_counts_lack() -> None:
     assert "not counted by zone" in rejected.problem
 
 
-@pytest.mark.slow
 def test_a_counter_with_a_reset_is_the_denominator_of_the_pods_that_have_both() -> None:
     traffic = Traffic().run(HOUR, [CART, SEARCH], NEVER, pod="a")
     traffic.run(HOUR, [Route("/cart", 1, 200)], NEVER, pod="not scraped")

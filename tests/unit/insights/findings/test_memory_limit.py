@@ -15,6 +15,8 @@ from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.tenant import Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
+pytestmark = pytest.mark.slow
+
 LIMIT_MIB = 2048
 
 

@@ -20,6 +20,8 @@ from ingest.querier.types import Selection
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
+pytestmark = pytest.mark.slow
+
 HOUR, DAY = 3600, 86_400
 JOB = (("task", "export"),)
 SECOND_PROCESS = (("host", "web-1"), ("process", "1"), ("service_name", "shop"))

@@ -23,6 +23,8 @@ from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
 from tests.support.querying.memory_sources import TENANT
 
+pytestmark = pytest.mark.slow
+
 LIMIT, SECONDS = Limit("+", 2), 300
 LOAD, PARTNER = Work("load", 5, 1, 1, queries=1, library="execute"), Work("ask", 60, wait_ms=80, library="recv")
 CART = View("GET /cart", 1, (LOAD, Work("cart", 10, 10)))
@@ -114,7 +116,6 @@ def test_a_harmless_release_passes(kind: str) -> None:
     assert found["verdict"] == "equal", found["sentence"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("views", [SITE, [ORDER], [STOCK]], ids=["site", "computes", "waits"])
 @pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 50)])
 def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:
@@ -135,7 +136,6 @@ def test_a_test_suite_gets_a_verdict_on_a_route_that_it_calls_once_per_upload(se
     assert LIMIT.exceeded(found)
 
 
-@pytest.mark.slow
 def test_one_failing_pod_or_one_incident_is_not_a_regression() -> None:
     pods, incident, broken = Traffic(), released([CART], [CART]), plus(CART, FAILING)
     serve(incident, (2 * SECONDS, 2 * SECONDS + 20), [replace(broken, per_second=5)], version="2")

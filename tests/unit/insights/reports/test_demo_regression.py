@@ -15,6 +15,8 @@ from ingest.profiles.limits import Limits
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
+pytestmark = pytest.mark.slow
+
 CHECKOUT = STREAMS[:2]
 
 

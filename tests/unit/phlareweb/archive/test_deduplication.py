@@ -37,6 +37,8 @@ from tests.support.storage.pushes import Group, Sample
 from tests.support.writing.native_histograms import named_histograms
 from tests.support.writing.remote_write import named
 
+pytestmark = pytest.mark.slow
+
 COUNT = 120  #: profiles in every bucket: two hours
 
 
@@ -99,7 +101,6 @@ def bucket(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     return folder
 
 
-@pytest.mark.slow
 def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None:
     with phlareweb.open(bucket) as stored:
         rows = stored.sql("SELECT time_ns, service_name, total_value FROM profiles WHERE type = 'cpu'").fetchall()
@@ -120,7 +121,6 @@ def test_each_profile_is_shown_once_for_any_bucket_content(bucket: Path) -> None
         }
 
 
-@pytest.mark.slow
 def test_documented_sql_queries_give_the_expected_results(bucket: Path) -> None:
     executed = queries()
     checkout = [number for number in range(COUNT) if number % 3 == 1]

@@ -16,6 +16,8 @@ import pytest
 from phlareweb.pytest_budget import function_time
 from phlareweb.pytest_budget.function_time import measured
 
+pytestmark = pytest.mark.slow
+
 #: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
 
@@ -143,7 +145,6 @@ def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
     return CLOCK.process_time() - started, result
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
 def test_all_of_a_functions_time_is_measured_once(name: str, work: Callable[[], Any]) -> None:
     seconds, expected = seconds_of(work)

@@ -22,6 +22,8 @@ from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, self_and_total, types_of
 
+pytestmark = pytest.mark.slow
+
 F, G, H = ("a.py", 1, "f"), ("b.py", 2, "g"), ("~", 0, "<built-in method x>")
 
 keys = st.tuples(st.text(max_size=3), st.integers(-(1 << 70), 1 << 70), st.text(max_size=20))
@@ -168,7 +170,6 @@ random_stacks = st.dictionaries(
 )
 
 
-@pytest.mark.slow
 @settings(max_examples=300)
 @given(random_stacks, st.booleans())
 def test_any_program_keeps_the_self_and_total_time_of_every_function(stacks: dict[str, int], sampled: bool) -> None:

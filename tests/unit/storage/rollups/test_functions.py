@@ -30,6 +30,8 @@ from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import CPU, Group, Sample
 
+pytestmark = pytest.mark.slow
+
 RETAINED = ("region", "version")
 CPU_TYPE = "cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: service, type, retained labels, hour, function (None for all) -> self, total, profiles
