@@ -93,8 +93,8 @@ def read_trends(reader: PageReader, sel: Selection, services: Collection[Service
         """Return each service's totals, with one row per type and one column per step."""
         sums: dict[str, NDArray[np.float64]] = defaultdict(lambda: np.zeros((len(types), len(edges_ms) - 1)))
         if any(CALLS in service.types.every for service in services):
-            result = totals_by_type(reader.querier, selection, types, step_ms, (LABEL_SERVICE_NAME,))
-            for row, totals in enumerate(reader.log.value(result)):
+            by_type = reader.log.value(totals_by_type(reader.querier, selection, types, step_ms, (LABEL_SERVICE_NAME,)))
+            for row, totals in enumerate(by_type):
                 by_group = np.zeros((len(totals.groups), len(edges_ms) - 1))
                 np.add.at(by_group, (totals.group, totals.step), totals.total)
                 for labels, values in zip(totals.groups, by_group, strict=True):
