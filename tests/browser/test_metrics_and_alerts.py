@@ -214,7 +214,7 @@ def test_a_firing_alert_is_silenced_in_two_clicks(open_page: OpenPage, server: C
         {"alert": "NearLimit", "expr": f"{memory} > 5e8", "labels": {"severity": "critical"}},
     )
     page.reload()
-    cards = page.locator(".finding", has_text=" fires")
+    cards = page.locator(".finding", has_text=" is firing")
     expect(cards.locator(".badge")).to_have_text(["critical", "warning"])
     expect(cards.last.locator(".label-list li")).to_have_text([f"pod={pod}" for pod in PODS])
     expect(cards.last.get_by_role("link", name="Runbook")).to_have_attribute("href", "https://wiki.example/memory")
@@ -240,7 +240,7 @@ def test_a_firing_alert_is_silenced_in_two_clicks(open_page: OpenPage, server: C
 
     member = open_page(port=server.port)
     sign_in(member, "eve", "/?tenant=on-call")
-    expect(member.locator(".finding", has_text=" fires").locator(".badge")).to_have_text(["warning", "silenced"])
+    expect(member.locator(".finding", has_text=" is firing").locator(".badge")).to_have_text(["warning", "silenced"])
     expect(member.get_by_role("link", name="Silence")).to_have_count(0)
     member.get_by_role("link", name="Details").first.click()
     expect(member.locator(".alert-group")).to_have_count(2)

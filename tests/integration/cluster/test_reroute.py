@@ -7,7 +7,6 @@ import re
 import signal
 import time
 import uuid
-from collections import Counter
 from collections.abc import Iterator
 
 import psutil
@@ -85,15 +84,14 @@ def row(listing: str, ingester: str) -> list[str]:
 
 def wait_until_all_hold(client: redis.Redis, service: str, identities: set[uuid.UUID]) -> None:
     """Wait until all three ingesters hold every profile. A message leaves the queue at quorum, and the third replica
-    follows.
+    follows. An ingester that has uploaded its head meanwhile stores a second copy, which queries deduplicate.
     """
     for ingester in LEFT:
         wait_for(
-            lambda one=ingester: len(held_by(client, one, service)) == len(identities),  # type: ignore[misc]
+            lambda one=ingester: held_by(client, one, service).keys() == identities,  # type: ignore[misc]
             60,
             f"{ingester} has every profile of {service}",
         )
-        assert held_by(client, ingester, service) == Counter(identities), "each once"
 
 
 def test_a_killed_reroute_is_finished_by_the_next_reroute(cluster: Cluster, client: redis.Redis) -> None:

@@ -145,7 +145,7 @@ def test_an_sdist_and_a_git_url_install_the_same_files(
     installation: Installation, checkout: Path, tmp_path: Path
 ) -> None:
     of_the_wheel = installation.files()
-    assert any(line.startswith("phlareweb/") for line in of_the_wheel)
+    assert any(line.startswith("phlareweb/py.typed") for line in of_the_wheel)
     installation.install_again(str(sdist(checkout, tmp_path)), "--no-build-isolation", PYTHONPATH=str(build_backend()))
     assert installation.files() == of_the_wheel
     installation.install_again(f"git+file://{checkout}")

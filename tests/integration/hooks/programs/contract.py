@@ -49,6 +49,8 @@ class Pliant:
     __traceback__ = None
 
     def __getattr__(self, name):
+        if name.startswith("phlare_"):  # only the profiler sets these
+            raise AttributeError(name)
         return Pliant()
 
     def __call__(self, *_arguments, **_keywords):

@@ -57,7 +57,7 @@ def test_rules_are_ordered_by_status_then_by_severity() -> None:
     silences = silence("alertname", "Silenced")
     names = [group.rule.name for group in grouped(*rules, silences=silences)]
     assert names == ["Mixed", "Memory", "Plain", "Info", "Pending", "Silenced"]
-    assert [one.text.split()[0] for one in findings(*rules, silences=silences)] == [*names[:4], "Silenced"]
+    assert [one.text.split()[2] for one in findings(*rules, silences=silences)] == [*names[:4], "Silenced"]
 
 
 def test_a_finding_lists_the_labels_that_differ() -> None:

@@ -54,10 +54,11 @@ def test_all_other_options_can_be_set():
         "team-a",
         (("release", "1.2"), ("version", "1.2"), ("environment", "test")),
         Clock.WALL,
-        True,
-        50,
-        5,
-        Start.AT_ONCE,
+        memory=True,
+        sample_rate_hz=50,
+        is_rate_fixed=True,
+        upload_seconds=5,
+        start=Start.AT_ONCE,
     )
 
 
