@@ -38,7 +38,7 @@ class Pulse(NamedTuple):
 
 
 class Trends(NamedTuple):
-    """A service's figures in equal steps from the start of a range to its end. NaN is unknown."""
+    """A service's figures in equal steps from a range's first profile to its end. NaN is unknown."""
 
     calls: NDArray[np.float64]
     mean_duration: NDArray[np.float64]
@@ -87,6 +87,8 @@ def read_trends(reader: PageReader, sel: Selection, services: Collection[Service
     """Return each service's trends. All have the same steps, so that a service that stopped drops to zero."""
     unit_ms = max(MS_PER_MINUTE, step_of(sel))
     step_ms = unit_ms * max(1, round((sel.end_ms - sel.start_ms) / (_TREND_STEPS * unit_ms)))
+    first_ms = min((service.start_ms for service in services), default=sel.start_ms)
+    sel = replace(sel, start_ms=first_ms - (first_ms - sel.start_ms) % step_ms)
     edges_ms = np.arange(sel.start_ms, sel.end_ms + step_ms + 1, step_ms)
 
     def read(selection: Selection, types: Sequence[ProfileType]) -> dict[str, NDArray[np.float64]]:
