@@ -231,9 +231,11 @@ def test_a_worker_that_exceeds_its_memory_limit_is_told_from_one_that_is_killed(
         wait_for(lambda: "deadlock" in map(fault_of, receiver.select("samples", __name__="running_calls")), 90, "hang")
         client.kill_worker_of("deadlock")
         assert call.exception()
+        client.succeed(1)  # a worker that is still booting misses the signal to stop, and its master kills it
     wait_for_ledger(receiver, client)
 
-    (_, killed), leak = causes(receiver, "deaths")
+    (_, killed), leak, *others = deaths = causes(receiver, "deaths")
+    assert not others, deaths
     assert (killed in SIGKILL, leak) == (True, ("leak", "out of memory"))
     assert {sample.value for sample in receiver.select("inuse_limit")} == {256 << 10}
     assert all(0 < sample.value <= 256 << 10 for sample in receiver.select("inuse_working_set"))
