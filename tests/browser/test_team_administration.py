@@ -126,8 +126,7 @@ def test_alerts_are_created_sent_silenced_and_deleted(page: Page) -> None:
             f"Firing: p95 duration above 800 ms: 5% of the calls of library GET `{ROUTE}` take 984.6ms or longer",
         ]
         finding = page.locator(".finding", has_text="CPU above")
-        folded = page.get_by_text(re.compile(r"^\d more$"))
-        from_home(page, folded, finding.get_by_role("link", name="Silence"), button(page, "Create silence"))
+        from_home(page, finding.get_by_role("link", name="Silence"), button(page, "Create silence"))
         expect(page.locator(".alert-group", has_text="CPU above")).to_contain_text("1 silenced")
         link = page.locator(".alert-group", has_text="Failure rate").get_by_role("link", name="Profiles")
         expect(link).to_have_attribute("href", re.compile(r"^/endpoint\?service=library&route=.*&show=failed"))

@@ -111,10 +111,11 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
 def worst_first(incidents: Iterable[Incident]) -> list[Incident]:
     """Sort incidents for display: the ongoing ones by severity, and then those that have ended, the latest first."""
 
-    def rank(incident: Incident) -> tuple[bool, int, bool, bool, float, str]:
-        is_down = incident.culprit.kind is SymptomKind.DOWN
+    def rank(incident: Incident) -> tuple[bool, int, int, bool, float, str]:
+        # A process that died has been replaced, unless its service is down.
+        kind_rank = {SymptomKind.DOWN: 0, SymptomKind.DYING: 2}.get(incident.culprit.kind, 1)
         ended_ms = incident.ended_ms
-        return bool(ended_ms), -ended_ms, not is_down, not incident.is_severe, -incident.culprit.growth, incident.id
+        return bool(ended_ms), -ended_ms, kind_rank, not incident.is_severe, -incident.culprit.growth, incident.id
 
     return sorted(incidents, key=rank)
 
