@@ -59,7 +59,7 @@ def _onset_ms(reader: ProcessStateReader, sel: Selection, pool: WorkerPool) -> i
         if any(saturated_minutes(then_ms - MS_PER_HOUR, then_ms + MS_PER_HOUR + OUTAGE_MS).values()):
             return None
     day = saturated_minutes(since_ms - MS_PER_DAY, since_ms)
-    # Workers need a moment to start, and batch queues pause.
+    # Workers take time to start, and batch queues pause.
     spare_minutes = len(day) - sum(day.values())
     return since_ms if spare_minutes > max(len(day) / 2, OUTAGE_MS / MS_PER_MINUTE) else None
 
