@@ -2,6 +2,7 @@
 
 Callers count their calls by destination, and servers count their requests by a checksum of the ``Host`` header. Any
 client can write that header, so an equal name only makes a service a candidate: the counts must fit as well.
+A client can also guess the rate of the calls. It can neither know their timing, nor hide the service's real name.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import math
 from binascii import crc32
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
@@ -37,6 +38,10 @@ _TOLERANCE: Final = 0.2
 _NEGLIGIBLE: Final = 0.05
 #: The correlation of the counts, in standard errors, that chance does not produce.
 _MIN_CORRELATION_SCORE: Final = 4.0
+#: Timing is evidence only after this many minutes with calls.
+_MIN_MINUTES: Final = 10
+#: How far the uploads of both sides may be apart, with a margin for chance.
+_MAX_LAG_MINUTES: Final = 0.4
 
 
 class HostClaim(NamedTuple):
@@ -95,22 +100,41 @@ def read_traffic(reader: ProcessStateReader, tenant: str, now_ms: int) -> Traffi
 def match_destinations(traffic: Traffic) -> dict[str, str]:
     """Return the service behind each destination, or an empty string if none fits or several do.
 
-    Destinations with too few successful calls are omitted, so that a link survives the outage of its service.
+    Destinations are omitted if they have too few successful calls, or if only the rate fits. Their links then stay as
+    they are, and so survive an outage.
     """
     recent = Traffic(
         {name: counts[-_RECENT_MINUTES:] for name, counts in traffic.sent.items()},
         {name: counts[-_RECENT_MINUTES:] for name, counts in traffic.failed.items()},
         {claim: counts[-_RECENT_MINUTES:] for claim, counts in traffic.received.items()},
     )
-    return _matches(traffic) | {name: service for name, service in _matches(recent).items() if service}
+    sole_claims = _sole_claims(traffic.received)
+    candidates = _candidates(traffic, sole_claims)
+    candidates |= {name: claim for name, claim in _candidates(recent, sole_claims).items() if claim}
+    return {
+        name: claim.service if claim else ""
+        for name, claim in candidates.items()
+        if claim is None or claim in sole_claims or _has_same_timing(traffic.sent[name], traffic.received[claim])
+    }
 
 
-def _matches(traffic: Traffic) -> dict[str, str]:
-    claims: dict[str, list[HostClaim]] = defaultdict(list)
+def _sole_claims(received: Mapping[HostClaim, Counts]) -> set[HostClaim]:
+    """Return the claims of the services that have no other name. The absolute limit keeps a flood from hiding one."""
     totals: dict[str, float] = defaultdict(float)
-    for claim, received in traffic.received.items():
+    for claim, counts in received.items():
+        totals[claim.service] += counts.sum()
+    return {
+        claim
+        for claim, counts in received.items()
+        if totals[claim.service] - counts.sum() < min(_MIN_CALLS, _NEGLIGIBLE * counts.sum())
+    }
+
+
+def _candidates(traffic: Traffic, sole_claims: Collection[HostClaim]) -> dict[str, HostClaim | None]:
+    """Return the claim whose counts fit each destination with enough calls, or None unless there is exactly one."""
+    claims: dict[str, list[HostClaim]] = defaultdict(list)
+    for claim in traffic.received:
         claims[claim.digest].append(claim)
-        totals[claim.service] += received.sum()
     matches: dict[str, HostClaim | None] = {}
     for destination, sent in traffic.sent.items():
         succeeded = sent - traffic.failed.get(destination, 0)
@@ -119,21 +143,17 @@ def _matches(traffic: Traffic) -> dict[str, str]:
         # nginx's usual setting, `Host $host`, drops the port.
         exact, portless = host_digest(destination), host_digest(destination.rpartition(":")[0])
         matches[destination] = _best_claim(
-            sent, succeeded, {claim: traffic.received[claim] for claim in claims[exact]}, totals
-        ) or _best_claim(sent, succeeded, {claim: traffic.received[claim] for claim in claims[portless]}, {})
+            sent, succeeded, {claim: traffic.received[claim] for claim in claims[exact]}, sole_claims
+        ) or _best_claim(sent, succeeded, {claim: traffic.received[claim] for claim in claims[portless]}, ())
     # The same requests cannot be the calls to two ports.
     uses = Counter(matches.values())
-    return {name: claim.service if claim and uses[claim] == 1 else "" for name, claim in matches.items()}
+    return {name: claim if uses[claim] == 1 else None for name, claim in matches.items()}
 
 
 def _best_claim(
-    sent: Counts, succeeded: Counts, candidates: Mapping[HostClaim, Counts], totals: Mapping[str, float]
+    sent: Counts, succeeded: Counts, candidates: Mapping[HostClaim, Counts], sole_claims: Collection[HostClaim]
 ) -> HostClaim | None:
-    """``totals`` has all requests of the services for which it counts as evidence that they have no other name."""
-    fits = {
-        claim: _fit(sent, succeeded, received, totals.get(claim.service, math.inf))
-        for claim, received in candidates.items()
-    }
+    fits = {claim: _fit(sent, succeeded, received, claim in sole_claims) for claim, received in candidates.items()}
     best = [claim for claim, fit in fits.items() if fit and fit == max(fits.values())]
     if len(best) != 1:
         return None
@@ -143,12 +163,11 @@ def _best_claim(
     return None if is_shared else best[0]
 
 
-def _fit(sent: Counts, succeeded: Counts, received: Counts, all_requests: float) -> _Fit:
+def _fit(sent: Counts, succeeded: Counts, received: Counts, is_only_name: bool) -> _Fit:
     if _missing(succeeded, received) > _TOLERANCE * succeeded.sum():
         return _Fit.NONE
     if _missing(received, sent) <= _TOLERANCE * received.sum():
         return _Fit.EQUAL
-    is_only_name = received.sum() >= (1 - _NEGLIGIBLE) * all_requests
     return _Fit.PART if is_only_name or _vary_together(succeeded, received) else _Fit.NONE
 
 
@@ -165,10 +184,23 @@ def _missing(expected: Counts, available: Counts) -> float:
     return missing
 
 
+def _has_same_timing(sent: Counts, received: Counts) -> bool:
+    """Return whether the running totals stay together, or else the counts rise and fall together.
+
+    Totals of the same calls differ only by those that one side has not uploaded yet, whose variance is about their
+    number. Totals of unrelated calls drift apart, even at the same rate.
+    """
+    minutes = np.flatnonzero(sent)[1:-1]
+    gaps = np.cumsum(received - sent)[minutes]
+    if len(minutes) >= _MIN_MINUTES and gaps.var() <= _MAX_LAG_MINUTES * sent[minutes].mean():
+        return True
+    return _vary_together(sent, received)
+
+
 def _vary_together(sent: Counts, received: Counts) -> bool:
     """Compare the changes from minute to minute, because all traffic shares the daily trend, the start and the end."""
     minutes = np.flatnonzero((sent > 0) & (received > 0))[1:-1]
     changes = np.diff([sent[minutes], received[minutes]])
-    if len(minutes) < _MIN_CALLS or not changes.std(axis=1).all():
+    if len(minutes) < _MIN_MINUTES or not changes.std(axis=1).all():
         return False
     return bool(np.corrcoef(changes)[0, 1] >= math.tanh(_MIN_CORRELATION_SCORE / math.sqrt(len(minutes) - 4)))

@@ -40,10 +40,24 @@ def test_clients_without_the_profiler_may_use_the_name_too(traffic) -> None:
 def test_forged_headers_neither_create_nor_take_a_link(traffic) -> None:
     sent, received, unrelated = traffic
     burst = np.where(np.arange(60) == 55, sent.sum(), 0)
-    for forged in (unrelated / 10, burst, 5 * unrelated):
+    for forged in (unrelated / 10, burst, 5 * unrelated, 100 * unrelated):
         blog = ("blog", NAME, forged), ("blog", "blog.example", unrelated)
         assert matches({NAME: sent}, *blog) == {NAME: ""}
         assert matches({NAME: sent}, ("inventory", NAME, received), *blog) == {NAME: "inventory"}
+
+
+@pytest.mark.parametrize("per_minute", [2, 5, 40, 600])
+def test_the_right_rate_links_only_with_the_right_timing(per_minute: int) -> None:
+    rng, steady = np.random.default_rng(per_minute), np.full(60, float(per_minute))
+    other_name = "blog", "blog.example", steady
+    for lag in np.linspace(-0.2, 0.2, 25):
+        times, guesses = (rng.uniform(-1, 61, rng.poisson(62 * per_minute)) for _ in range(2))
+        sent, received, guessed = (np.histogram(own, range(61))[0] * 1.0 for own in (times, times + lag, guesses))
+        for forged in (guessed, steady):
+            assert not matches({NAME: sent}, ("blog", NAME, forged), other_name).get(NAME)
+        assert matches({NAME: sent}, ("blog", NAME, received), other_name) == {NAME: "blog"}
+    assert matches({NAME: steady}, ("blog", NAME, steady), other_name) == {NAME: "blog"}
+    assert matches({NAME: steady}, ("blog", NAME, 1.1 * steady), other_name) == {}
 
 
 def test_an_ambiguous_destination_stays_an_address(traffic) -> None:
