@@ -57,13 +57,15 @@ def group_symptoms(symptoms: Iterable[Symptom]) -> list[list[Symptom]]:
         forest.attach(symptom, (cause for cause in causes if cause.since_ms <= symptom.episode_ms + ONSET_MS))
     for symptom in reversed(ranked):
         forest.attach(symptom, _of_same_handler(symptom, by_service[symptom.service], forest))
+    unexplained = [symptom for symptom in ranked if not forest.has_cause(symptom)]
     by_resource: dict[tuple[str, ...], list[Symptom]] = defaultdict(list)
-    for symptom in (symptom for symptom in ranked if not forest.has_cause(symptom)):
+    for symptom in unexplained:
         for resource in _resources(symptom):
             forest.attach(symptom, (other for other in by_resource[resource] if _began_together(symptom, other)))
             by_resource[resource].append(symptom)
     for own in by_service.values():
         _join_service_wide(own, forest)
+    _join_by_table(unexplained, forest)
     groups: dict[str, list[Symptom]] = defaultdict(list)
     for chain in sorted(
         map(forest.chain, ranked), key=lambda chain: (chain[0].service != chain[-1].service, len(chain))
@@ -145,7 +147,7 @@ def _of_same_handler(symptom: Symptom, of_service: Sequence[Symptom], forest: _F
 
 
 def _resources(symptom: Symptom) -> Iterator[tuple[str, ...]]:
-    """Yield what a symptom waits for or fails in. Only addresses mean the same in every service."""
+    """Yield what a symptom waits for or fails in."""
     service = symptom.service
     if symptom.waits_for_pool:
         yield "pool", service
@@ -154,8 +156,7 @@ def _resources(symptom: Symptom) -> Iterator[tuple[str, ...]]:
     elif symptom.destination:
         yield "client", service, symptom.destination.partition(" ")[0]
     elif symptom.statement:
-        table = _TABLE.search(symptom.statement)
-        yield "table", service, re.sub('["`]', "", table[1]).lower() if table else symptom.statement
+        yield "table", service, _table(symptom.statement) or symptom.statement
     elif symptom.line:
         yield "line", service, symptom.line, symptom.detail
     if symptom.kind is SymptomKind.FAILING and symptom.detail.isidentifier() and not symptom.destination:
@@ -174,3 +175,23 @@ def _join_service_wide(of_service: Sequence[Symptom], forest: _Forest) -> None:
         together = [other for other in culprits if not forest.has_cause(other) and _began_together(first, other)]
         for other in together if len(together) >= SERVICE_WIDE_CAUSES else ():
             forest.attach(other, together[:1])
+
+
+def _join_by_table(symptoms: Sequence[Symptom], forest: _Forest) -> None:
+    """Join the groups that wait for the same table, which shows that their services share a database.
+
+    It joins whole groups, so that one table in common suffices when the whole database is slow.
+    """
+    by_table: dict[str, list[Symptom]] = defaultdict(list)
+    for symptom in symptoms:
+        if not symptom.waits_for_pool and (table := _table(symptom.statement)):
+            forest.attach(
+                forest.chain(symptom)[-1], (other for other in by_table[table] if _began_together(symptom, other))
+            )
+            by_table[table].append(symptom)
+
+
+def _table(statement: str) -> str:
+    """Return the first table of a statement without its quotes, or an empty string."""
+    match = _TABLE.search(statement)
+    return re.sub('["`]', "", match[1]).lower() if match else ""

@@ -49,7 +49,19 @@ CASES = {
     "statements on one table": [
         [rise("x", "/a", sql='SELECT a FROM "pings" WHERE b = ?'), rise("x", "/b", sql="UPDATE pings SET a = ?")],
         [rise("x", "/c", sql="SELECT a FROM checks FOR UPDATE")],
-        [rise("y", "/a", sql="SELECT a FROM pings")],
+    ],
+    "several services wait for one table": [
+        [rise("x", "/a", sql='SELECT a FROM "pings"'), rise("y", "/a", sql="UPDATE pings SET a = ?")],
+        [rise("y", "/b", sql="SELECT a FROM checks")],
+        [rise("z", "/a", sql="SELECT a FROM pings", since_ms=START_MS + 60 * MINUTE_MS)],
+    ],
+    "a statement without a table names no database": [[rise(service, "/a", sql="COMMIT")] for service in "xy"],
+    "a slow database of two services with one table in common": [
+        [
+            rise(service, f"/{table}", sql=f"SELECT 1 FROM {table}")
+            for service, tables in (("x", "abcde"), ("y", "efghi"))
+            for table in tables
+        ]
     ],
     "timeouts follow from the wait": [[rise("x", "/a"), rise("x", "/a", **FAILING)]],
     "deaths belong to the outage": [[outage(FindingKind.DOWN, "x"), outage(FindingKind.DEATH, "x")]],
