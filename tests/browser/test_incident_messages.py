@@ -68,6 +68,7 @@ def test_a_pasted_url_gets_one_message_that_leads_to_the_line(page, cluster):
         page.goto("/")
         check_layout(page, "cascade-home")
         page.get_by_role("link", name="Paste a chat URL").click()
+        expect(page.get_by_label("Webhook URL")).to_be_focused()
         page.get_by_label("Webhook URL").fill(f"{url}/first")
         check_layout(page, "cascade-receiver")
         page.get_by_role("button", name="Add receiver").click()
