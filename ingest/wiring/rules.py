@@ -15,7 +15,7 @@ from django.conf import settings
 from ingest.adapters.alerting import rule_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
-from ingest.adapters.alerting.webhook import DeliveryResult
+from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
 from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert
@@ -27,6 +27,7 @@ from ingest.alerting.rules.notifier import (
     ReceiverUnavailableError,
     TenantNotifiers,
     firing_alerts,
+    shut_down,
 )
 from ingest.alerting.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.alerting.rules.shared_reads import Families, SharedReads
@@ -98,8 +99,9 @@ def evaluate_due() -> float | None:
 
 
 def hand_over() -> None:
-    """Stop evaluating rules in this process, and release its claimed groups to other workers."""
+    """Stop evaluating rules in this process, release its claimed groups, and finish the deliveries in flight."""
     once("rule_claims", Claims).give_up(rule_records)
+    shut_down([*_notifiers(), *once("tenant_notifiers", TenantNotifiers).all()], DELIVERY_SECONDS)
 
 
 def _started_seconds() -> float:

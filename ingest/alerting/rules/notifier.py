@@ -6,6 +6,7 @@ Each receiver has its own thread, so a receiver that hangs blocks neither the ot
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -120,7 +121,8 @@ class Notifier:
         self._waiting: dict[Hashable, PendingNotifications] = {}
         self._is_closed = False
         self._changed = threading.Condition()
-        threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
+        self.thread = threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True)
+        self.thread.start()
 
     def take(self, group: Hashable, pending: PendingNotifications) -> None:
         """Queue a group's notifications, replacing any that are still queued for that group."""
@@ -175,6 +177,20 @@ class TenantNotifiers:
             for notifier in former.values():
                 notifier.close()
             return list(self._running[tenant].values())
+
+    def all(self) -> list[Notifier]:
+        """Return the notifiers of all tenants."""
+        with self._lock:
+            return [notifier for by_name in self._running.values() for notifier in by_name.values()]
+
+
+def shut_down(notifiers: Sequence[Notifier], timeout_seconds: float) -> None:
+    """Close notifiers, and wait for the deliveries in flight: one that is not recorded is repeated after a restart."""
+    deadline = time.monotonic() + timeout_seconds
+    for notifier in notifiers:
+        notifier.close()
+    for notifier in notifiers:
+        notifier.thread.join(deadline - time.monotonic())
 
 
 def is_known(states: States, receivers: Iterable[str]) -> bool:

@@ -20,6 +20,7 @@ from ingest.alerting.rules.notifier import (
     ReceiverUnavailableError,
     TenantNotifiers,
     is_known,
+    shut_down,
 )
 from ingest.alerting.rules.silences import Silence, matchers_of
 
@@ -165,3 +166,20 @@ def test_the_thread_of_a_deleted_receiver_ends() -> None:
     assert notifiers.of("ours", [staying]) == [first]
     thread.join(TIMEOUT_SECONDS)
     assert not thread.is_alive()
+
+
+def test_a_shutdown_records_the_delivery_in_flight_and_starts_no_other() -> None:
+    began, notifiers = threading.Event(), TenantNotifiers()
+
+    def respond_during_shutdown() -> bool:
+        began.set()
+        idle.thread.join(TIMEOUT_SECONDS)
+        return True
+
+    chat, stores = Chat(is_there=respond_during_shutdown), [StateRecorder(), StateRecorder()]
+    busy, idle = notifiers.of("ours", [Receiver(name, None, chat.send) for name in ("busy", "idle")])
+    for group, store in enumerate(stores):
+        busy.take(group, PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
+    assert began.wait(TIMEOUT_SECONDS)
+    shut_down(notifiers.all(), TIMEOUT_SECONDS)
+    assert (chat.received, [store.saved.is_set() for store in stores]) == (["f"], [True, False])
