@@ -110,6 +110,25 @@ def test_a_silence_holds_back_the_message_until_it_expires(client: Client, outag
     assert outage.run(7, 8) == ["firing"]
 
 
+@pytest.mark.parametrize(("minute", "expected"), [(3, []), (7, ["firing", "resolved"])])
+def test_a_silenced_incident_is_resolved_only_if_it_was_announced(
+    client: Client, outage: Outage, chat: None, minute: int, expected: list[str]
+) -> None:
+    outage.run(2, minute)
+    post(client, "silences", labels={"alertname": "Incident"}, duration="1h")
+    assert outage.run(minute + 1, 20) == expected
+    assert not IncidentDelivery.objects.exists()
+
+
+def test_a_message_is_sent_although_the_worker_that_took_it_was_killed(outage: Outage, chat: None) -> None:
+    now_ms = outage.start_ms + 6 * MINUTE_MS
+    incidents.update(TENANT, cascade(6, outage.start_ms), now_ms)
+    [delivery] = incident_records.deliveries(TENANT, lambda: now_ms)
+    assert delivery.is_latest()
+    assert outage.run(6, 6) == []
+    assert outage.run(7, 9) == ["firing"]
+
+
 def test_a_worker_with_an_outdated_view_stores_nothing(outage: Outage) -> None:
     outage.run(4, 4)
     outdated = incident_records.tracked(TENANT, outage.start_ms)

@@ -16,6 +16,7 @@ import yaml
 
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
+from tests.support.findings.stored_incidents import close_cascade, store_cascade
 from tests.support.writing.remote_write import series, snappy
 
 PROGRAM = shutil.which("prometheus-alertmanager")
@@ -34,6 +35,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     settings = {
         "PHLARE_ALERTMANAGER_PROGRAM": str(PROGRAM),
         "PHLARE_MULTITENANCY_ENABLED": "1",
+        "PHLARE_NOTIFY_INCIDENTS": "1",
         "PHLARE_TICK_SECONDS": "1",
     }
     made = Cluster(tmp_path_factory.mktemp("alertmanagers") / "data", environment=settings)
@@ -126,6 +128,27 @@ def test_an_invalid_configuration_is_rejected_with_the_cause_and_changes_nothing
         assert (status, words in json.loads(body)["error"]) == (400, True), body
     assert yaml.safe_load(careless.call("GET", CONFIG)[1]) == {"alertmanager_config": good, "template_files": {}}
     assert careless.get(f"{API}/receivers") == [{"name": "a"}]
+
+
+def test_an_incident_is_silenced_announced_and_resolved_through_alertmanager(cluster: Cluster) -> None:
+    tenant = Tenant(cluster, "troubled")
+    with serving(ScriptedResponse(200)) as chat:
+        assert tenant.load(config("webhook", url=f"{chat.url}/hook"))[0] == 201
+        body = json.dumps({"labels": {"alertname": "Incident", "service_name": "inventory"}, "duration": "1h"})
+        headers = {"X-Scope-OrgID": tenant.name, "Content-Type": "application/json"}
+        assert cluster.request("POST", "/api/v1/silences", body.encode(), headers)[0] == 201
+        cluster.call(store_cascade, tenant.name)
+        wait_for(lambda: bool(tenant.get(f"{API}/alerts")), 120, "Alertmanager has the incident")
+        [silence_id] = tenant.get(f"{API}/alerts")[0]["status"]["silencedBy"]
+        assert chat.requests == []
+        assert tenant.call("DELETE", f"/api/v1/silences/{silence_id}")[0] == 204
+        wait_for(lambda: len(chat.requests) == 1, 120, "the opening message arrives")
+        cluster.call(close_cascade, tenant.name)
+        wait_for(lambda: len(chat.requests) == 2, 120, "the closing message arrives")
+    opening, closing = messages(chat, "/hook")
+    assert (opening["status"], closing["status"]) == ("firing", "resolved")
+    assert opening["commonLabels"] == closing["commonLabels"]
+    assert "inventory.py:17" in opening["commonAnnotations"]["summary"]
 
 
 def test_a_webhook_gets_the_same_messages_as_from_alertmanager(cluster: Cluster) -> None:

@@ -1,10 +1,11 @@
 """The commands of docs/how-to/backup.md back up a running database and restore it elsewhere.
 
-The restored database has every profile exactly once.
+The restored database has every profile exactly once, and the incidents.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -19,6 +20,7 @@ import pytest
 import phlareweb
 from tests.support.cluster.cluster import OF_ANY_TIME, ROOT, Cluster, clean_environment
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.findings.stored_incidents import store_cascade
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -78,6 +80,7 @@ def test_every_profile_is_restored_exactly_once(tmp_path: Path) -> None:
                 time_ns = (start_ms + marks.index(mark) * HOUR_MS // 4) * 1_000_000
                 assert push(cluster, marked_profile(mark, time_ns), {"service_name": "shop"}) == 200
 
+        cluster.call(store_cascade, "anonymous")
         store(marks[::2])
         cluster.manage("flush")  # these are compacted while the other profiles are pushed and the backup runs
         store(marks[1:-1:2])
@@ -99,3 +102,5 @@ def test_every_profile_is_restored_exactly_once(tmp_path: Path) -> None:
         assert dict(found) == expected
     with running(tmp_path / "restored") as cluster:
         assert counted_marks(cluster, "shop", start_ms, now_ms + HOUR_MS) == (expected, True)
+        [incident] = json.loads(cluster.request("GET", "/api/v1/incidents")[1])["incidents"]
+        assert "inventory.py:17" in incident["text"]

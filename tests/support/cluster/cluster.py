@@ -189,6 +189,11 @@ class Cluster:
         assert done.returncode == 0, done.stderr[-4000:]
         return done.stdout
 
+    def call(self, function: Callable[..., object], *arguments: str) -> None:
+        """Run a module-level function in a process that has this cluster's settings and database."""
+        module = function.__module__
+        self.manage("shell", "-c", f"import {module}; {module}.{function.__name__}(*{arguments!r})")
+
     def processes(self) -> dict[str, list[int]]:
         """Return the process ids by role: ``web``, ``worker``, ``beat``, ``redis`` and each ingester by its id."""
         found: dict[str, list[int]] = {}

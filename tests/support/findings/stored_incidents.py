@@ -1,0 +1,30 @@
+"""Puts an incident into the database, for tests that cannot wait for a real one."""
+
+from __future__ import annotations
+
+import time
+
+from msgspec.structs import replace
+
+from ingest.adapters.alerting import incident_records
+from ingest.insights.incidents.tracking import track
+from ingest.models import IncidentDelivery, IncidentRecord
+from ingest.wiring.incidents import _subscribers
+from tests.support.findings.troubles import MINUTE_MS, cascade, linked
+
+
+def store_cascade(tenant: str) -> str:
+    """Store an ongoing incident whose opening message was accepted ten minutes ago. Return its id."""
+    fired_ms = time.time_ns() // 10**6 - 10 * MINUTE_MS
+    [incident] = track([], linked(cascade(10, fired_ms - 10 * MINUTE_MS), fired_ms), fired_ms)
+    incident_records.save(tenant, [], [incident], _subscribers(tenant), fired_ms)
+    IncidentDelivery.objects.filter(incident__tenant=tenant).update(sent_ms=fired_ms)
+    return incident.id
+
+
+def close_cascade(tenant: str) -> None:
+    """Make the closing message due. A running worker may change the incident meanwhile, which needs another try."""
+    now_ms = time.time_ns() // 10**6
+    while IncidentRecord.objects.filter(tenant=tenant, closed_ms=0).exists():
+        [incident] = incident_records.tracked(tenant, now_ms)
+        incident_records.save(tenant, [incident], [replace(incident, quiet_ms=now_ms, closed_ms=now_ms)], (), now_ms)
