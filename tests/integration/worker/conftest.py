@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.ring.conftest import Server, server
+from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.prepared import prepare
 
@@ -69,6 +70,12 @@ class Machine:
             process = launch([*command, "-Q", queues, *pool, *quiet], environment, log)
         self.workers.append(Worker(process, path))
         return self.workers[-1]
+
+    def start_and_join(self) -> Worker:
+        """Start an ingester and wait until it is ACTIVE. It serves earlier, because a thread joins the ring."""
+        worker = self.start("-P", "solo")
+        wait_for(lambda: worker.serves() and "after=ACTIVE" in worker.path.read_text(), 120, "the ingester has joined")
+        return worker
 
 
 @pytest.fixture

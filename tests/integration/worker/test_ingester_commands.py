@@ -33,12 +33,6 @@ def client(machine: Machine) -> Iterator[redis.Redis]:
     made.close()
 
 
-def started(machine: Machine) -> Worker:
-    worker = machine.start("-P", "solo")
-    wait_for(worker.serves, 120, "the ingester serves")
-    return worker
-
-
 def stopped(worker: Worker) -> None:
     worker.process.send_signal(signal.SIGTERM)
     assert worker.end() == 0
@@ -62,14 +56,14 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
     machine: Machine, client: redis.Redis
 ) -> None:
     machine.settings["PHLARE_RING_UNREGISTER_ON_SHUTDOWN"] = "0"
-    first = started(machine)
+    first = machine.start_and_join()
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
     outcomes = [ingesters.tell(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS).outcome for _ in range(2)]
     assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
     first.process.kill()
     first.process.wait()
-    second = started(machine)
+    second = machine.start_and_join()
     assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "set"}
     outcomes = [ingesters.tell(ID, IngesterCommand.CANCEL_SHUTDOWN, SECONDS).outcome for _ in range(2)]
     assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
@@ -82,7 +76,7 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
 
 
 def test_unregister_on_stop_can_be_toggled_at_run_time(machine: Machine, client: redis.Redis) -> None:
-    worker = started(machine)
+    worker = machine.start_and_join()
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.GET_UNREGISTER, SECONDS).details == {"unregister": True}
     assert ingesters.tell(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.DONE
@@ -95,7 +89,7 @@ def test_unregister_on_stop_can_be_toggled_at_run_time(machine: Machine, client:
 def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready(
     machine: Machine, client: redis.Redis
 ) -> None:
-    worker = started(machine)
+    worker = machine.start_and_join()
     wait_for(lambda: ready_reason(client) == "", 60, "the ingester reports ready")
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
@@ -114,7 +108,7 @@ def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready
 
 
 def test_a_restart_ends_only_a_process_that_was_shut_down(machine: Machine, client: redis.Redis) -> None:
-    worker = started(machine)
+    worker = machine.start_and_join()
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.UNCHANGED
     assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
@@ -128,7 +122,7 @@ def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, clie
     assert given_up.outcome is ActionOutcome.NO_ANSWER
     assert "was withdrawn" in given_up.message
     assert client.llen(read_queue(ID)) == 1, "the message waits for an ingester"
-    worker = started(machine)
+    worker = machine.start_and_join()
     wait_for(lambda: client.llen(read_queue(ID)) == 0, 60, "the message is taken")
     assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
     wait_for(lambda: entry(client) is not None, 60, "the ingester joins the ring")
@@ -136,7 +130,7 @@ def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, clie
 
 
 def test_a_flush_can_be_waited_for(machine: Machine, client: redis.Redis) -> None:
-    started(machine)
+    machine.start_and_join()
     ingesters = RedisIngesters(client)
     assert ingesters.tell(ID, IngesterCommand.FLUSH, SECONDS).outcome is ActionOutcome.ACCEPTED
     assert ingesters.tell(ID, IngesterCommand.FLUSH_AND_WAIT, SECONDS).outcome is ActionOutcome.DONE

@@ -20,7 +20,6 @@ from ingest.profiles.record.record import encode_record
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.integration.worker.conftest import Machine, Worker
-from tests.support.cluster.cluster import wait_for
 from tests.support.storage.pushes import Group, push, samples
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -38,8 +37,7 @@ def client(machine: Machine) -> Iterator[redis.Redis]:
 
 def started_with_a_profile(machine: Machine, client: redis.Redis) -> Worker:
     """Return an ingester that serves and holds one profile."""
-    worker = machine.start("-P", "solo")
-    wait_for(worker.serves, 120, "the ingester serves")
+    worker = machine.start_and_join()
     record = push(Group(samples(main__work=1)))
     client.set(payload_key("one.0"), encode_record(record.tenant, time.time_ns(), record.symbols, record.groups))
     queue = write_queue(ID)
