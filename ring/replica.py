@@ -88,10 +88,6 @@ class Replica:
         self._clock_seconds = clock_seconds
         self._lock, self._commit_lock = threading.RLock(), threading.Lock()
         self._saved, self.commits = disk.load()
-        former = self._saved.members.get(self._name)
-        self._former_zone = former.zone if former is not None else ""
-        if not self._saved.id:  # written by ``leave``
-            self._saved = NO_ROSTER
         self._sent_commits: tuple[str, int] | None = None  # with the id of the roster at that time
         self._loaded: LoadedRing | None = None
         self._is_open = self._has_left = self._has_unknown_data = self._has_unreported_loss = False
@@ -167,9 +163,7 @@ class Replica:
             self.sync()
             self._store.update_roster(lambda roster: roster.without(self._name))
             self._has_left = True
-            # Only the zone is retained: after a quick return in another zone, queued pushes still assume this one.
-            own = {name: member for name, member in self._saved.members.items() if name == self._name}
-            self._disk.save_roster(Roster(members=own))
+            self._disk.save_roster(NO_ROSTER)  # the copy would become outdated
 
     def release(self) -> None:
         """Free the name at the end of the process."""
@@ -259,9 +253,7 @@ class Replica:
                 roster = roster.after_loss(self._name)
             # The ingester was forgotten or upgraded, so nothing is known about the replicas of its data.
             replications = frozenset({unknown} if self._uploader.pending_parts() else ()) | self._admitted
-            return roster.with_member(
-                self._name, RosterMember(incarnation, directory, self._former_zone, replications=replications)
-            )
+            return roster.with_member(self._name, RosterMember(incarnation, directory, replications=replications))
         is_same_disk = member.incarnation == incarnation or (
             saved is not None and saved.incarnation == member.incarnation
         )

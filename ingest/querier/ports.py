@@ -49,6 +49,10 @@ class ReadSet:
             return False
         return nothing_is_lost(missing, self.zones, self.replication_factor)
 
+    def has_restarted(self, instances: Collection[str], since: ReadSet) -> bool:
+        """Return whether another process has taken the place of one of the instances."""
+        return any(self.incarnations.get(name) != since.incarnations.get(name) for name in instances)
+
     @property
     def needed(self) -> int:
         """The number of :meth:`groups` that must respond, so that the result includes every acknowledged write.

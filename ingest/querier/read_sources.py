@@ -41,14 +41,15 @@ class ReadSources:
         failed = self._lost.keys() & {BUCKET, *current.instances} - {source.name for source in previous.missing}
         self._lost = {name: self._lost[name] for name in failed}
         self._lost |= {source.name: source.reason for source in current.missing}
+        if current.has_restarted(self._expected, since=previous):
+            return False  # its reply may describe a disk that it no longer has
         return not self.not_queried or current.nothing_is_lost({*self._lost, *self.not_queried} - {BUCKET})
 
     def has_restarted(self, sources: Collection[str]) -> bool:
         """Return whether one of the sources has restarted since the ring was confirmed."""
-        known = self._read_set.incarnations
-        ingesters = known.keys() & sources
+        ingesters = self._read_set.incarnations.keys() & sources
         current = self._read_set.newer() if ingesters else None
-        return current is not None and any(current.incarnations.get(name) != known[name] for name in ingesters)
+        return current is not None and current.has_restarted(ingesters, since=self._read_set)
 
     def new_tracker(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
         """Return a tracker for a quorum read from the remaining ingesters."""

@@ -55,7 +55,8 @@ class Roster:
     id: str = ""  #: changes whenever Redis has lost updates; empty if there is no roster
     version: int = 0
     members: Mapping[str, RosterMember] = field(default_factory=dict)
-    departed: tuple[str, ...] = ()  #: tombstones, so that an old copy does not restore these members
+    #: Tombstones with the last zone and tokens checksum, so that an old copy does not restore these members.
+    departed: Mapping[str, tuple[str, int | None]] = field(default_factory=dict)
 
     # --------------------------------------------------------------------------------------------------- reading
 
@@ -91,15 +92,21 @@ class Roster:
     # -------------------------------------------------------------------------------------------------- changing
 
     def with_member(self, name: str, member: RosterMember) -> Roster:
-        departed = tuple(other for other in self.departed if other != name)
+        """Add or update a member. One that returns starts from its last position, which queued pushes may assume."""
+        departed = dict(self.departed)
+        if name in departed:
+            zone, tokens_checksum = departed.pop(name)
+            member = replace(member, zone=zone, tokens_checksum=tokens_checksum)
         return replace(self, members={**self.members, name: member}, departed=departed)
 
     def without(self, name: str) -> Roster:
         """Remove a member that has uploaded everything."""
         if name in self.departed:
             return self
-        members = {other: member for other, member in self.members.items() if other != name}
-        return replace(self, members=members, departed=(*self.departed, name)[-MAX_DEPARTED:])
+        members = dict(self.members)
+        member = members.pop(name, RosterMember(incarnation=""))
+        tombstones = [*self.departed.items(), (name, (member.zone, member.tokens_checksum))]
+        return replace(self, members=members, departed=dict(tombstones[-MAX_DEPARTED:]))
 
     def after_loss(self, name: str, event: str = "may have lost data") -> Roster:
         """Request a repair from every member that may have replicas of the data of ``name``."""

@@ -49,8 +49,14 @@ def covering_size(own: Sequence[SizeChange], defaults: Sequence[SizeChange], sin
 
     The size 0 means the whole ring, so it counts as larger than any other size.
     """
-    later = {change.effective_ms for change in (*own, *defaults) if change.effective_ms > since_ms}
-    sizes = {size_at(own, defaults, change_ms) for change_ms in {since_ms, *later}}
+    sizes = {size_at(own, defaults, since_ms)}
+    # After the clock was set back, a change may have been in effect although the next one has the same timestamp.
+    for count, change in enumerate(own, start=1):
+        if change.effective_ms > since_ms:
+            sizes.add(size_at(own[:count], defaults, change.effective_ms))
+    for count, change in enumerate(defaults, start=1):
+        if change.effective_ms > since_ms:
+            sizes.add(size_at(own, defaults[:count], change.effective_ms))
     return 0 if 0 in sizes else max(sizes)
 
 

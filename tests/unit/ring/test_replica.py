@@ -111,6 +111,37 @@ def test_a_return_in_another_zone_starts_a_repair_even_after_a_complete_upload(c
     assert cluster.repairing() == {"a0", "b1"}
 
 
+@pytest.mark.parametrize(("has_same_tokens", "repairing"), [(True, set()), (False, {"a0", "b1"})])
+def test_a_return_starts_a_repair_only_with_other_tokens(
+    cluster: ThreeZones, has_same_tokens: bool, repairing: set[str]
+) -> None:
+    machine = cluster.machines[2]
+    cluster.bucket.accepts_uploads = True
+    assert machine.process.stop(flushes=True)
+    machine.disk, cluster.bucket.accepts_uploads = machine.disk if has_same_tokens else Disk(), False
+    cluster.resume()
+    assert cluster.repairing() == repairing
+
+
+def test_an_ingester_that_restarts_after_its_reply_is_queried_again(cluster: ThreeZones) -> None:
+    [web] = cluster.webs
+    web.refresh()
+    read, sources = web._read, []
+
+    def read_and_restart_once(source, request):
+        reply = read(source, request)
+        sources.append(source)
+        if len(sources) == 1:
+            cluster.kill(cluster.owners[source])
+            cluster.resume()
+            cluster.settle()
+        return reply
+
+    web._read = read_and_restart_once
+    assert web.query(ReadOp.SAMPLES, 0)
+    assert len(sources) == 4, "two quorums"
+
+
 def test_auto_forget_also_removes_a_member_without_a_ring_entry(cluster: ThreeZones) -> None:
     cluster.config = replace(cluster.config, auto_forget_seconds=61)
     cluster.restart(cluster.machines[1])

@@ -47,6 +47,7 @@ class SimulatedIngester:
         self.replica = Replica(self.store, config, lease, self._disk, self, PUSH_DEADLINE_SECONDS, server.seconds)
         self._lifecycler = Lifecycler(server, config, self.name, self.name, machine.zone, (), rng, server.seconds)
         self._lifecycler.store, self._lifecycler.before_change = self.store, self.replica.sync
+        self._lifecycler._file_tokens, self._lifecycler._save_tokens = self._disk.load_tokens, self._disk.save_tokens
         self._committer = Committer(self.name, self, on_commit=lambda codes: None, on_crash=lambda error: None)
         self.has_name = self.is_open = self._is_flush_requested = False
         self._replay_ticks = rng.choice((1, 1, 1, 4))

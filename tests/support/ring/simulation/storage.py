@@ -27,6 +27,7 @@ class Disk:
     pending: frozenset[str] = frozenset()  #: ids of the parts that are not uploaded
     roster: Roster = NO_ROSTER
     commits: int = 0
+    tokens: tuple[int, ...] = ()
     is_blank: bool = True
 
     def copy(self) -> Disk:
@@ -37,6 +38,12 @@ class Disk:
 
     def save_roster(self, roster: Roster) -> None:
         self.roster = roster
+
+    def load_tokens(self) -> tuple[int, ...]:
+        return self.tokens
+
+    def save_tokens(self, tokens: tuple[int, ...]) -> None:
+        self.tokens = tokens
 
     def save_commits(self, commits: int) -> None:
         self.commits = commits

@@ -50,6 +50,8 @@ def test_effective_shard_size(
         pytest.param(changes((10, 6), (20, 3)), (), 20, 3, id="and no more"),
         pytest.param(changes((10, 3), (99, 6)), (), 50, 6, id="one that is still to come"),
         pytest.param(changes((10, 3), (20, 0), (30, 3)), (), 15, 0, id="all for a while"),
+        pytest.param(changes((10, 3), (20, 6), (20, 3)), (), 15, 6, id="two changes with one timestamp"),
+        pytest.param((), changes((10, 3), (20, 6), (20, 3)), 15, 6, id="two defaults with one timestamp"),
         pytest.param(changes((10, 3)), (), 5, 0, id="all before the first change"),
         pytest.param(changes((10, 3), (20, None), (40, 3)), changes((5, 6), (30, 9)), 15, 9, id="through the default"),
     ],
