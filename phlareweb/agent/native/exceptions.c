@@ -6,6 +6,7 @@
 #include "stacks.h"
 
 enum { FREE_EXCEPTIONS = 4, CLASS_BITS = 8 };
+enum { TRACEBACK_NEXT = 16 }; /* the offset of `tb_next` in all supported versions */
 
 /* With the few samples of a budgeted process, a frequent class would hide a rare one, so each is counted separately. */
 static struct budget *budget_of(PyObject *exception) {
@@ -17,13 +18,10 @@ static struct budget *budget_of(PyObject *exception) {
 
 /* `sys.monitoring` reports an exception again in each frame that it passes through. */
 static bool is_raised_here(PyObject *exception) {
-    static PyObject *next;
-    if (!next && !(next = PyUnicode_InternFromString("tb_next"))) return false;
     PyObject *traceback = PyException_GetTraceback(exception);
-    PyObject *inner = traceback ? PyObject_GetAttr(traceback, next) : NULL;
+    bool is_innermost = traceback && PyTraceBack_Check(traceback) && !word_at(traceback, TRACEBACK_NEXT);
     Py_XDECREF(traceback);
-    Py_XDECREF(inner);
-    return inner == Py_None;
+    return is_innermost;
 }
 
 void record_exception(PyObject *exception) {

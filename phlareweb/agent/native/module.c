@@ -342,9 +342,8 @@ FUNCTION(on_collection) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(on_raise) {
-    PyObject *exception = PyTuple_GetItem(arguments, 2);
-    if (exception && PyExceptionInstance_Check(exception)) record_exception(exception);
+static PyObject *py_on_raise(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
+    if (count == 3 && PyExceptionInstance_Check(arguments[2])) record_exception(arguments[2]);
     PyErr_Clear(); /* an error here would replace the program's exception */
     return Py_NewRef(Py_None);
 }
@@ -390,7 +389,7 @@ static PyMethodDef methods[] = {
     METHOD(hook_allocators, METH_NOARGS),
     METHOD(hook_numpy, METH_O),
     METHOD(on_collection, METH_VARARGS),
-    METHOD(on_raise, METH_VARARGS),
+    METHOD(on_raise, METH_FASTCALL),
     {NULL, NULL, 0, NULL},
 };
 
