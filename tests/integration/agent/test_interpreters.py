@@ -166,11 +166,13 @@ def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.parametrize("python", ["3.12", "3.13", "3.14", "3.15"])
+@pytest.mark.parametrize("python", ["3.12", "3.13", "3.14", "3.14t", "3.15"])
 def test_every_hook_keeps_the_contract(python: str, tmp_path: Path) -> None:
     """Only libraries in pure Python can be imported from this environment."""
     packages = "anyio asgiref celery django flask httpcore2 jinja2 redis sqlalchemy starlette urllib3 uvicorn werkzeug"
-    (tmp_path / "cryptography.py").write_text("raise ImportError")  # optional in redis, and compiled
+    for name in ("cryptography", "psutil"):  # optional, and compiled
+        (tmp_path / f"{name}.py").write_text("raise ImportError")
     path = f"{tmp_path}:{ROOT}:{sysconfig.get_path('purelib')}"
 
-    check_contract(interpreter(python), "native", *packages.split(), PYTHONPATH=path)
+    recorder = "fallback" if python in FALLBACKS else "native"
+    check_contract(interpreter(python), recorder, *packages.split(), PYTHONPATH=path)

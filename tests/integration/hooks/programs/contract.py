@@ -171,6 +171,8 @@ def check_behaviour(hook):
             yield fault or (None if context.run(context_state) == before else "has changed the context")
         context.run(request.abort, None)
         asyncio._set_running_loop(None)  # one hook has taken its argument for the running loop
+        if "t" in sys.abiflags:  # a free-threaded build frees the copies of the wrapper only in a collection
+            gc.collect()
         if any(reference() is not None for reference in references):
             yield "keeps an argument or the result alive"
 
@@ -213,6 +215,8 @@ if __name__ == "__main__":
     attempts, faults = {}, []
     for scenario in SCENARIOS:
         Context().run(record, scenario.__name__, check_scenario(scenario))
-    for name, hook in find_hooks().items():
+    hooks = find_hooks()
+    gc.freeze()  # makes collections quick
+    for name, hook in hooks.items():
         record(name, itertools.chain(check_appearance(hook), check_behaviour(hook)))
     print(json.dumps({"attempts": attempts, "faults": faults}, indent=1))
