@@ -27,8 +27,6 @@ from tests.support.comparing.recorded_load import RecordedLoad, recorded_load
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, simulate
 from tests.support.findings.outage_scenarios import NON_OUTAGES, ONSET, OUTAGES, REPAIR, TICK, SimulatedService
 from tests.support.findings.quiet_weeks import DAY, LOAD_HOURS, Service, quiet_service, times_said
-from tests.support.findings.scoreboard import quiet_findings
-from tests.support.findings.troubles import notifications
 
 SERVICES, WEEKS, PODS = sized((20, 4, 5), (3, 2, 5))
 HOURS = LOAD_HOURS + WEEKS * HOURS_OF_WEEK
@@ -119,8 +117,6 @@ def main() -> None:
         "releases": sum(one is not None for one in deploys) / WEEKS,
     }
     figure("false sentences a week besides rises, 20 services", sum(wrong.values()), "<= 1", **wrong)
-    sent = list(notifications(quiet_findings(REPORTED_SEED, SERVICES, sized(7 * QUIET_WEEKS, 1))))
-    figure("messages per uneventful week, 20 services", len(sent) / QUIET_WEEKS, "<= 1")
     slower_releases = [minutes_until(load, choice, INNER[at % len(INNER)]) for at in range(SERVICES * WEEKS)]
     figures_of_named("a function +5 points", [None if one is None else one / 60 for one in slower_releases])
     bench_rises.main([f"--seed={REPORTED_SEED}", f"--trials={TRIALS}", f"--weeks={QUIET_WEEKS}"])

@@ -9,14 +9,17 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
 
 from tests.bench.size import sized
+from tests.support.findings.quiet_calls import Truth, score_quiet_service
 from tests.support.findings.recorded_calls import count_petshop_findings, recorded_scenarios
-from tests.support.findings.scoreboard import count_quiet_findings, names_right_host, scenarios
+from tests.support.findings.scoreboard import names_right_host, scenarios
 
 
 def figure(name: str, value: float, goal: str = "", **more: object) -> None:
@@ -24,9 +27,11 @@ def figure(name: str, value: float, goal: str = "", **more: object) -> None:
     print(json.dumps({"name": f"rises: {name}", "value": round(value, 2), "goal": goal, **more}), flush=True)
 
 
-def print_incidents(seed: int, trials: int, petshop: Path | None) -> None:
+def print_incidents(seed: int, trials: int, petshop: Path | None, only: str) -> None:
     """Print how often each scenario is found in time, and the median delay."""
     for scenario in (*scenarios(), *recorded_scenarios(petshop)):
+        if not re.search(only, scenario.name):
+            continue
         delays = np.array([scenario.trial(np.random.default_rng((seed, trial))) for trial in range(trials)])
         name, middle = f"{scenario.name}: percent within {scenario.limit} {scenario.unit}", float(np.median(delays))
         goal, median = ">= 95" if scenario.has_goal else "", round(middle, 1) if np.isfinite(middle) else None
@@ -37,12 +42,19 @@ def print_incidents(seed: int, trials: int, petshop: Path | None) -> None:
 
 
 def print_quiet_weeks(seed: int, weeks: int, is_exhaustive: bool) -> None:
-    """Print the findings per week of 20 uneventful services, by what really happened."""
-    counts = count_quiet_findings(seed, sized(20 * weeks, 1), sized(7, 1), is_exhaustive)
-    for truth in ("noise", "mild burst", "half-severe burst", "severe burst"):
-        figure(
-            f"findings per uneventful week: {truth}", counts[truth] / weeks, "" if truth == "severe burst" else "<= 1"
-        )
+    """Print the findings and messages per week of 20 uneventful services. Each week starts without any history."""
+    rngs = (np.random.default_rng((seed, service)) for service in range(sized(20 * weeks, 1)))
+    scores = [score_quiet_service(rng, sized(7, 1), is_exhaustive) for rng in rngs]
+    counts = sum((score.findings for score in scores), Counter())
+    for truth in Truth:
+        figure(f"findings per uneventful week: {truth}", counts[truth] / weeks)
+    figure("borderline bursts per week that an ideal test lists", sum(score.unavoidable for score in scores) / weeks)
+    figure("false findings per uneventful week", (counts[Truth.MILD] + counts[Truth.NOISE]) / weeks, "<= 1")
+    figure("messages per uneventful week", sum(score.messages for score in scores) / weeks, "<= 1")
+    errors = [max(ratio, 1 / ratio) for score in scores for ratio in score.baseline_ratios]
+    for factor in (1.25, 2):
+        count = sum(bool(error > factor) for error in errors)
+        figure(f"findings whose usual duration is off by a factor of {factor}", count, of=len(errors))
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -50,16 +62,17 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=2)
     parser.add_argument("--trials", type=int, default=sized(100, 1), help="per incident; 0 skips them")
+    parser.add_argument("--only", default="", help="a regular expression for the names of the incidents")
     parser.add_argument("--weeks", type=int, default=sized(20, 1), help="uneventful ones; 0 skips them")
     parser.add_argument("--exhaustive", action="store_true", help="run every check of those weeks, which takes hours")
     options = parser.parse_args(arguments)
     path = Path(os.environ.get("PHLARE_CORPUS_DIR", "")) / "latency" / "petshop-normal.csv"
     petshop = sized(path, None) if path.exists() else None
     if options.trials:
-        print_incidents(options.seed, options.trials, petshop)
+        print_incidents(options.seed, options.trials, petshop, options.only)
     if options.weeks:
         print_quiet_weeks(options.seed, options.weeks, options.exhaustive)
-    if petshop:
+    if options.weeks and petshop:
         figure("findings in the unchanged PetShop data", count_petshop_findings(petshop), "<= 0")
 
 

@@ -14,7 +14,7 @@ from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.calls.totals import F64
-from ingest.insights.findings.series import StepTotals
+from ingest.insights.findings.series import NO_STEPS, StepTotals
 from ingest.insights.findings.thresholds import BASELINE_STEPS, HISTORY_DAYS, MIN_RISES, RELAPSE_MS
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_runs
@@ -100,7 +100,7 @@ def count_slow_calls(querier: Querier, sel: Selection, release_label: str, limit
 
 @dataclass(slots=True)
 class HourlySeriesCache:
-    """Reads each service's earlier hours once per hour, mostly from roll-ups. Not thread-safe.
+    """Caches each service's earlier hours. All are read once per day, and otherwise the new ones. Not thread-safe.
 
     A series takes at most 3 kB. There is no eviction by size, because every check needs every entry in turn.
     """
@@ -117,11 +117,15 @@ class HourlySeriesCache:
         if cached_ms == end_ms:
             return series
         series = series if cached_ms < end_ms else {}
-        starts_ms = range(end_ms - HISTORY_DAYS * MS_PER_DAY, end_ms, MS_PER_DAY)
+        # The daily read drops what has expired or was deleted.
+        read_ms = max((steps.period[1] for steps in series.values()), default=0)
+        earlier = series if read_ms // MS_PER_DAY == end_ms // MS_PER_DAY else {}
+        starts_ms = [read_ms] if earlier else range(end_ms - HISTORY_DAYS * MS_PER_DAY, end_ms, MS_PER_DAY)
         ranges = (replace(recent, start_ms=start_ms, end_ms=end_ms - 1) for start_ms in starts_ms)
         if sel := next(filter(querier.reads_all_of, ranges), None):
             try:
                 hours = read_series(querier, kinds, sel, MS_PER_HOUR)
+                hours = earlier | {name: earlier.get(name, NO_STEPS) + steps for name, steps in hours.items()}
                 series = {name: StepTotals(steps[-CACHED_HOURS:].table.copy()) for name, steps in hours.items()}
             except (QueryRejectedError, UnavailableError) as error:
                 log.warning("attention_not_judged", tenant=recent.tenants[0], problem=str(error))

@@ -17,6 +17,7 @@ from ingest.insights.findings.thresholds import (
     BURST_MS,
     CLEAR_SCORE,
     MAX_BASELINE_HIGH,
+    MAX_SCORED_FACTOR,
     MIN_BASELINE_CALLS,
     MIN_BASELINE_FRACTION,
     RisePattern,
@@ -63,10 +64,10 @@ def find_rise(steps: StepTotals, model: type[UsualLevel], size: RiseSize, patter
     if since.means[-2:].min() < pattern.above_peak * baseline.means.max():
         return None
     if pattern.ignores_burst:  # small errors of the baseline add up over the many steps that such a pattern needs
-        scores = _limited(usual.upper_bound(baseline).scores(since, level), pattern)
-        evidence = scores.sum() - _largest_burst(since, scores)
+        scores = limited(usual.upper_bound(baseline).scores(since, level), pattern)
+        evidence = evidence_besides_burst(since, scores)
     else:
-        evidence = _limited(scores, pattern).sum()
+        evidence = limited(scores, pattern).sum()
     return point if evidence >= pattern.min_evidence else None
 
 
@@ -94,23 +95,29 @@ def _likeliest_rise(
 ) -> ChangePoint | None:
     if not may_have_risen(steps, size):
         return None
-    usual, point = model.fit(steps.lowest_quarter), None
+    usual, point = steps.lowest_quarter.usual(model), None
     level = size.above(usual.mean)
     for _ in range(_MAX_ITERATIONS):
         scores = usual.scores(steps, level)
-        start, evidence = strongest_suffix(_limited(scores, pattern))
+        start, evidence = strongest_suffix(limited(scores, pattern))
         if start == 0 or evidence < (pattern.min_evidence if pattern.ignores_burst else CLEAR_SCORE):
+            return None
+        if pattern.ignores_burst and steps.ends[-1] - steps.starts[start] <= BURST_MS:
             return None
         if point is not None and len(point.since) == len(steps) - start:
             break
         baseline, since = _without_incidents(steps[:start], scores[:start]), steps[start:]
         usual, level = model.fit(baseline), min(since.mean, median(since.means[scores[start:] > 0]))
+        if not pattern.ignores_burst:
+            # Too low a level takes the baseline's noise into the rise. Too high a level leaves its first steps out.
+            level = min(max(level, since[-2:].mean / 2), 2 * MAX_SCORED_FACTOR * usual.mean)
         level = max(level, size.above(usual.mean))
         point = ChangePoint(baseline, usual, since, level, usual.scores(since, level))
     return point if point is not None and point.scores.max() > 0 else None
 
 
-def _limited(scores: F64, pattern: RisePattern) -> F64:
+def limited(scores: F64, pattern: RisePattern) -> F64:
+    """Clip the scores to what one step may count."""
     return np.minimum(np.maximum(scores, pattern.min_score), pattern.max_score)
 
 
@@ -122,7 +129,7 @@ def _without_incidents(steps: StepTotals, scores: F64) -> StepTotals:
     return steps[is_usual]
 
 
-def _largest_burst(steps: StepTotals, scores: F64) -> float:
-    """Return the largest sum of scores that one burst can account for."""
+def evidence_besides_burst(steps: StepTotals, scores: F64, burst_ms: int = BURST_MS) -> float:
+    """Return the sum of the scores, without the largest part that one burst can account for."""
     sums = np.concatenate(([0.0], np.maximum(scores, 0).cumsum()))
-    return float((sums[steps.ends.searchsorted(steps.ends + BURST_MS)] - sums[:-1]).max())
+    return float(scores.sum() - (sums[steps.ends.searchsorted(steps.ends + burst_ms)] - sums[:-1]).max())

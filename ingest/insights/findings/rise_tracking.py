@@ -18,20 +18,19 @@ from ingest.insights.calls.totals import F64
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
 from ingest.insights.findings.findings import DestinationShare
 from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
+from ingest.insights.findings.severity import Severity, SlowCallCounter, suspect_rise
 from ingest.insights.findings.thresholds import (
+    BASELINE_HOURS,
     BASELINE_STEPS,
     BURST_MS,
     CLEAR_SCORE,
-    HOURLY,
     INTERMITTENT,
     INTERMITTENT_EPISODES,
     LASTING,
     MAX_INDEPENDENT_CALLS,
     MAX_RISE_CALLS,
     MAX_RISE_MS,
-    MAX_SEVERE_TOLERANCE,
     MIN_BAD_CALLS,
-    MIN_BAD_FRACTION,
     MIN_BASELINE_CALLS,
     MIN_JOB_INTERVAL_MS,
     MIN_RISES,
@@ -39,11 +38,11 @@ from ingest.insights.findings.thresholds import (
     NOTABLE_JOB_FACTOR,
     NOTABLE_RISE_FACTOR,
     QUEUE_SPREADS,
+    RECOVERY_SCORE,
     RELAPSE_MS,
-    SEVERE_TIME,
+    STANDARD_ERRORS,
     SUDDEN,
     UNPRECEDENTED,
-    URGENT_RISES,
     RisePattern,
     RiseSize,
 )
@@ -51,10 +50,8 @@ from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
+#: The minutes only have to suggest a severe rise. Its uploads decide.
 _SUSPECT: Final = SUDDEN._replace(min_evidence=CLEAR_SCORE)
-
-#: Returns how many calls of a period took at least some nanoseconds, or None if only their mean is known.
-SlowCallCounter = Callable[[Period, float], float | None]
 
 
 class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -107,17 +104,19 @@ class RiseTracker:
     measure: Measure
     history: StepTotals  #: the hours before ``recent``
     recent: StepTotals  #: the minutes until now, or a script's runs
+    read_uploads: Callable[[], StepTotals]  #: returns the last ``RELAPSE_MS`` in steps of one upload
     count_slow_calls: SlowCallCounter
+    known: Sequence[Rise]  #: the result of the last check
     now_ms: int
     is_of_runs: bool = False
 
-    def rises(self, known: Sequence[Rise]) -> list[Rise]:
-        """Return the rises of the series, given those of the last check. All but the last are over."""
-        ended = [rise for rise in known if rise.is_over and self.now_ms - rise.last_ms <= rise.lifetime_ms]
-        if ongoing := next((rise for rise in known if not rise.is_over), None):
+    @cached_property
+    def rises(self) -> list[Rise]:
+        """The rises of the series. All but the last are over."""
+        ended = list(self._ended)
+        if ongoing := next((rise for rise in self.known if not rise.is_over), None):
             return ended if self._is_expired(ongoing) else [*ended, self._followed(ongoing)]
-        candidates = self._candidates([episode for rise in ended for episode in rise.episodes])
-        current = (_after(rise, ended) for rise in candidates if not self._is_expired(rise))
+        current = (_after(rise, ended) for rise in self._candidates() if not self._is_expired(rise))
         new = next((rise for rise in map(self._followed, filter(None, current)) if not rise.is_over), None)
         if new is None:
             return ended
@@ -132,19 +131,20 @@ class RiseTracker:
             )
         return [*ended, new]
 
-    def is_suspect(self) -> bool:
-        """Return whether a severe rise seems to begin, so that a few more calls could decide it."""
-        size = RiseSize(self._severe_mean.factor, self._severe_mean.added / 2)
-        if (point := self._change_point(self._steps, size, _SUSPECT)) is None:
+    @property
+    def is_urgent(self) -> bool:
+        """Whether a few more uploads could show that a severe rise begins, outlasts a burst or ends."""
+        if not self.rises or (rise := self.rises[-1]).is_over:
+            return self._sudden is not None and self._sudden[1].may_become_severe(self.now_ms)
+        if not rise.is_severe or len(rise.episodes) >= INTERMITTENT_EPISODES:
             return False
-        is_fresh = self.now_ms - point.since.period[0] < BURST_MS
-        return is_fresh and bool(point.since.calls.sum() >= MIN_BAD_CALLS and (point.scores > 0).sum() > 1)
-
-    def may_be_ending(self, rise: Rise) -> bool:
-        """Return whether the latest calls of a severe rise are usual ones, so that a few more could end it."""
         latest = self.recent[self.recent.ends > self.now_ms - MS_PER_MINUTE][-1:]
-        is_open = rise.is_severe and not rise.is_over and len(rise.episodes) < INTERMITTENT_EPISODES
-        return is_open and len(latest) > 0 and latest.mean < self._severe_mean.above(rise.before) < rise.after
+        may_end = len(latest) > 0 and latest.mean < suspect_rise(self.measure).above(rise.before) < rise.after
+        return may_end or (not rise.is_lasting and abs(self.now_ms - rise.episodes[-1][0] - BURST_MS) < MS_PER_MINUTE)
+
+    @cached_property
+    def _ended(self) -> list[Rise]:
+        return [rise for rise in self.known if rise.is_over and self.now_ms - rise.last_ms <= rise.lifetime_ms]
 
     @property
     def _model(self) -> type[UsualLevel]:
@@ -162,26 +162,64 @@ class RiseTracker:
     def _steps(self) -> StepTotals:
         return self._extended(self.history, self.recent)
 
+    @cached_property
+    def _uploads(self) -> StepTotals:
+        return self.recent if self.is_of_runs else self.read_uploads()
+
     def _extended(self, history: StepTotals, recent: StepTotals) -> StepTotals:
         """Return the recent steps, after as many hours as a baseline needs. A small failure rate needs many calls."""
         missing = BASELINE_STEPS - (0 if self.measure is Measure.FAILURES else len(recent))
+        if recent.calls.sum() < BASELINE_STEPS * MAX_INDEPENDENT_CALLS / 2:  # half of these can be fast by chance
+            missing = max(missing, BASELINE_HOURS)
         return history[-missing:] + recent if missing > 0 else recent
 
     # ---------------------------------------------------------------------------------------------------------- start
 
-    def _candidates(self, incidents: Sequence[Period]) -> Iterator[Rise]:
-        """Yield the rises that the series shows without its earlier ``incidents``, the most urgent pattern first."""
-        history, recent, steps, size = self.history, self.recent, self._steps, MIN_RISES[self.measure]
-        if incidents:
-            history, recent = (part[~part.overlaps(incidents)] for part in (history, recent))
-            steps = self._extended(history, recent)
+    def _without_ended(self, steps: StepTotals) -> StepTotals:
+        episodes = [episode for rise in self._ended for episode in rise.episodes]
+        return steps[~steps.overlaps(episodes)] if episodes else steps
+
+    @cached_property
+    def _searched(self) -> StepTotals:
+        return self._extended(self._without_ended(self.history), self._without_ended(self.recent))
+
+    @cached_property
+    def _sudden(self) -> tuple[ChangePoint, Severity] | None:
+        """The rise that may be severe, if there is one."""
+        if (point := self._change_point(self._searched, suspect_rise(self.measure), _SUSPECT)) is None:
+            return None
+        # A few seconds of trouble do not make their minute high.
+        start_ms = point.since[point.episodes[-1]].period[0] - MS_PER_MINUTE
+        severity = self._severity(point.usual, max([start_ms, *(rise.last_ms for rise in self._ended)]))
+        return (point, severity) if severity else None
+
+    def _severity(self, usual: UsualLevel, start_ms: int) -> Severity | None:
+        return Severity.of(self.measure, usual, self._uploads[self._uploads.ends > start_ms], self.count_slow_calls)
+
+    def _candidates(self) -> Iterator[Rise]:
+        """Yield the rises that the series shows without its earlier ones, the most urgent pattern first."""
+        steps, size = self._searched, MIN_RISES[self.measure]
+        if severe := self._severe_rise():
+            yield severe
         if may_have_risen(steps, size):
-            tests = [(self._severe_mean, SUDDEN), (size, LASTING), (size.doubled(), INTERMITTENT)]
+            tests = [(size, LASTING), (size.doubled(), INTERMITTENT)]
             if self._is_job(steps.interval_ms):
-                tests.insert(1, (MIN_RUN_RISE, UNPRECEDENTED))
-            yield from filter(None, (self._rise(steps, *test) for test in tests))
-        if ramp := self._ramp(history, recent, size):
+                tests.insert(0, (MIN_RUN_RISE, UNPRECEDENTED))
+            yield from filter(None, (self._mild_rise(steps, *test) for test in tests))
+        if ramp := self._ramp(self._without_ended(self.history), self._without_ended(self.recent), size):
             yield ramp
+
+    def _severe_rise(self) -> Rise | None:
+        if self._sudden is None:
+            return None
+        point, severity = self._sudden
+        # A queue may be meant to fill with a daily batch. No other severe trouble is excused by being regular.
+        if not severity.is_severe or (self.measure is Measure.QUEUE_TIME and self._is_daily(point)):
+            return None
+        *earlier, (start_ms, end_ms) = (point.since[run].period for run in point.episodes)
+        if self.now_ms - start_ms < 2 * BURST_MS:  # an older rise began mildly, or before the uploads that were read
+            start_ms = severity.uploads.period[0]
+        return replace(self._rise(point, (*earlier, (start_ms, end_ms))), is_severe=True)
 
     def _ramp(self, history: StepTotals, recent: StepTotals, size: RiseSize) -> Rise | None:
         """A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour."""
@@ -191,43 +229,45 @@ class RiseTracker:
         usual, half = median(history.means), len(recent) // 2
         if median(recent.means) < size.above(usual) or median(recent.means[half:]) < MIN_RUN_RISE.factor * usual:
             return None
-        rise = self._rise(history + recent[:half].summed() + recent[half:].summed(), size, HOURLY)
+        rise = self._mild_rise(history + recent[:half].summed() + recent[half:].summed(), size, SUDDEN)
         return rise and replace(rise, noise=max(rise.noise, self._model.fit(recent).noise))
 
     def _change_point(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> ChangePoint | None:
         if self.measure is Measure.QUEUE_TIME and may_have_risen(steps, size):
             size = size._replace(added=max(size.added, self._ordinary_wait_ns(steps)))
-        return find_rise(steps, self._model, size, pattern)
+        point = find_rise(steps, self._model, size, pattern)
+        if point is None or pattern is UNPRECEDENTED:
+            return point
+        # The search prefers a baseline that is low by chance, as one of few calls can be.
+        highest_usual = point.usual.upper_bound(point.baseline, STANDARD_ERRORS).mean
+        return point if point.since[point.scores > 0].mean >= MIN_RISES[self.measure].above(highest_usual) else None
 
-    def _rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
-        if (point := self._change_point(steps, size, pattern)) is None:
+    def _mild_rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
+        point = self._change_point(steps, size, pattern)
+        if point is None or self._is_daily(point) or (pattern.ignores_burst and self._is_warm_up(point)):
             return None
-        if pattern.ignores_burst and self._is_warm_up(point):
-            return None
+        runs = true_runs(point.scores > 0) if pattern.has_pauses else point.episodes
+        return self._rise(point, tuple(point.since[run].period for run in runs))
+
+    def _rise(self, point: ChangePoint, episodes: tuple[Period, ...]) -> Rise:
         baseline, usual, since, _, scores = point
-        runs = true_runs(scores > 0) if pattern.has_pauses else point.episodes
-        is_severe = self._is_severe(since[runs[-1]], usual)
-        if pattern is SUDDEN and not is_severe:
-            return None
-        # A queue may be meant to fill with a daily batch. No other severe trouble is excused by being regular.
-        if (not is_severe or self.measure is Measure.QUEUE_TIME) and self._is_daily(point):
-            return None
+        since_ms = episodes[0][0]
         is_late = baseline.ends > baseline.ends[-1] - RELAPSE_MS
         is_late[-MIN_BASELINE_CALLS:] = True
+        start_ms, end_ms = self._longest_part(baseline[is_late])
         return Rise(
             handler=self.handler,
             measure=self.measure,
             release="",
-            since_ms=since[runs[0]].period[0],
+            since_ms=since_ms,
             before=usual.mean,
             after=since[scores > 0].mean,
             excess=0.0,
             detected_ms=self.now_ms,
             noise=usual.noise,
-            baseline_ms=self._longest_part(baseline[is_late]),
+            baseline_ms=(start_ms, min(end_ms, since_ms)),
             interval_ms=baseline.interval_ms,
-            episodes=tuple(since[run].period for run in runs),
-            is_severe=is_severe,
+            episodes=episodes,
             is_of_runs=self.is_of_runs,
         )
 
@@ -262,39 +302,6 @@ class RiseTracker:
         peaks = (earlier.means[earlier.overlaps([day])].max(initial=0) for day in days)
         return bool(min(peaks) >= (point.usual.mean + max(level, point.since.mean)) / 2)
 
-    # ------------------------------------------------------------------------------------------------------- severity
-
-    @property
-    def _severe_mean(self) -> RiseSize:
-        """The smallest rise of the mean that a severe incident causes."""
-        if self.measure is Measure.FAILURES:
-            return RiseSize(1, MIN_BAD_FRACTION)
-        return RiseSize(1 + MIN_BAD_FRACTION * (SEVERE_TIME.factor - 1), MIN_BAD_FRACTION * SEVERE_TIME.added)
-
-    def _is_severe(self, episode: StepTotals, usual: UsualLevel) -> bool:
-        """Return whether half of the latest calls may have failed or been far too slow.
-
-        The limits give way by two standard errors, or every other incident right at the limit would be missed.
-        """
-        later_calls = episode.calls[::-1].cumsum()[::-1] - episode.calls
-        steps = episode[(later_calls < MAX_INDEPENDENT_CALLS) & (episode.ends > self.now_ms - RELAPSE_MS)]
-        calls = float(steps.calls.sum())
-        if calls < MIN_BAD_CALLS or steps.mean < self._severe_mean.above(usual.mean):
-            return False
-        # The first step also has calls from before the incident.
-        certain_calls = calls - (steps.calls[0] / 2 if len(steps) == len(episode) else 0)
-        half = max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls, certain_calls / 2 - math.sqrt(certain_calls))
-        if self.measure is Measure.FAILURES:
-            return bool(steps.totals.sum() >= half)
-        error = math.sqrt(usual.noise * (1 / calls + 1 / MAX_INDEPENDENT_CALLS))
-        limit_ns = SEVERE_TIME.above(usual.mean) / (1 + min(2 * error, MAX_SEVERE_TOLERANCE))
-        is_mean_slow = steps.totals.sum() >= limit_ns * certain_calls
-        slow_calls = self.count_slow_calls(steps.period, limit_ns) if self.measure is Measure.DURATION else None
-        if slow_calls is None:
-            slow_calls = float(steps.calls[steps.means >= limit_ns].sum())
-        # Most calls are faster than their mean. But the mean alone proves nothing, as one timeout can multiply it.
-        return bool(slow_calls >= (max(MIN_BAD_CALLS, MIN_BAD_FRACTION * calls) if is_mean_slow else half))
-
     # ------------------------------------------------------------------------------------------------------------ end
 
     def _followed(self, rise: Rise) -> Rise:
@@ -318,33 +325,42 @@ class RiseTracker:
         rise = replace(rise, episodes=tuple((start, min(stop, self.now_ms)) for start, stop in episodes))
         scores = usual.scores(latest, level)
         confirmed_ms = min(int(latest.ends[scores > 0].max(initial=0)), self.now_ms)
-        rise = replace(rise, confirmed_ms=confirmed_ms, is_lasting=self._is_lasting(rise, latest, scores))
+        rise = replace(rise, confirmed_ms=confirmed_ms, is_lasting=rise.is_lasting or self._is_lasting(rise, scores))
         if is_over or self._is_abandoned(rise):
             return replace(rise, is_over=True)
+        if rise.is_severe and self.now_ms - rise.since_ms < RELAPSE_MS:  # its first minute also has usual calls
+            steps = self._uploads
         high = steps[steps.overlaps(episodes) & (steps.starts >= rise.since_ms)]
         if not len(high):
             return rise
         if 2 * high.mean < rise.before + MIN_RISES[self.measure].above(rise.before):  # it has faded away
             return replace(rise, is_over=True)
+        if confirmed_ms > high.starts[0]:  # later steps may be the recovery
+            high = high[high.starts < confirmed_ms]
         excess = (high.mean - rise.before) * float(high.calls.sum() * MS_PER_MINUTE / (high.ends[-1] - high.starts[0]))
-        if not rise.is_severe and self._is_severe(latest, usual):  # this may have another cause
-            rise = replace(rise, is_severe=True, explained_ms=0)
-        return replace(rise, after=high.mean, excess=excess)
+        return self._escalated(replace(rise, after=high.mean, excess=excess), usual)
 
-    def _is_lasting(self, rise: Rise, episode: StepTotals, scores: F64) -> bool:
+    def _escalated(self, rise: Rise, usual: UsualLevel) -> Rise:
+        """Mark a rise that has become severe, or has been severe for longer than a burst."""
+        start_ms = rise.episodes[-1][0]
+        if rise.is_severe and (rise.is_lasting or self.now_ms - start_ms < BURST_MS):
+            return rise
+        is_suspect = self._steps[-2:].mean >= suspect_rise(self.measure).above(rise.before)
+        if not (is_suspect and (severity := self._severity(usual, start_ms)) and severity.is_severe):
+            return rise
+        if not rise.is_severe:  # this may have another cause
+            rise = replace(rise, is_severe=True, explained_ms=0)
+        return replace(rise, is_lasting=rise.is_lasting or severity.is_lasting)
+
+    def _is_lasting(self, rise: Rise, scores: F64) -> bool:
         """Count the high steps, because an episode's length includes the normal minutes between two bursts."""
-        if self._is_job(rise.interval_ms) and len(episode) > 1 and rise.after >= NOTABLE_JOB_FACTOR * rise.before:
+        if self._is_job(rise.interval_ms) and len(scores) > 1 and rise.after >= NOTABLE_JOB_FACTOR * rise.before:
             return True
         burst_steps = BURST_MS // MS_PER_MINUTE
-        if rise.after >= NOTABLE_RISE_FACTOR * rise.before and (
+        return rise.after >= NOTABLE_RISE_FACTOR * rise.before and bool(
             (scores[-3 * burst_steps :] >= CLEAR_SCORE / 2).sum() >= 2 * burst_steps
             or (scores[-12 * burst_steps :] > 0).sum() >= 8 * burst_steps  # too few calls for clear steps
-        ):
-            return True
-        # Severe trouble cannot wait until two bursts in a row are ruled out.
-        latest = slice(-burst_steps - 1, None)
-        is_unbroken = len(episode) > burst_steps and (scores[latest] > 0).all() and scores[-1] >= CLEAR_SCORE
-        return bool(is_unbroken and np.median(episode.means[latest]) >= URGENT_RISES[self.measure].above(rise.before))
+        )
 
     def _is_abandoned(self, rise: Rise) -> bool:
         """Return whether the calls have stopped, so that no recovery will be seen."""
@@ -359,7 +375,7 @@ class RiseTracker:
         if self._is_job(rise.interval_ms):
             limit, needed = np.full(len(steps), CLEAR_SCORE), CLEAR_SCORE
         elif rise.is_severe:  # every other call may be normal during the incident too
-            limit, needed = steps.calls * math.log(2), 2 * CLEAR_SCORE
+            limit, needed = steps.calls * math.log(2), RECOVERY_SCORE
         else:
             limit, needed = np.full(len(steps), CLEAR_SCORE), LASTING.min_evidence
         end, evidence = strongest_suffix(np.minimum(scores, limit))

@@ -8,18 +8,24 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.call_series import HourlySeriesCache, count_slow_calls, read_run_series, read_series
+from ingest.insights.findings.call_series import (
+    HourlySeriesCache,
+    SeriesKey,
+    count_slow_calls,
+    read_run_series,
+    read_series,
+)
 from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
-from ingest.insights.findings.series import NO_STEPS, Period
-from ingest.insights.findings.thresholds import BASELINE_STEPS, BURST_MS, RELAPSE_MS
+from ingest.insights.findings.series import NO_STEPS, Period, StepTotals
+from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
@@ -29,6 +35,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Maximum number of rises whose cause is looked up in one check. The others follow in later checks.
 _MAX_EXPLAINED: Final = 8
+#: The profiler's default interval.
+_UPLOAD_MS: Final = 10_000
 #: Services move on to the next hour within this time, so that they do not all read their history in one run.
 _STAGGER_MS: Final = 10 * MS_PER_MINUTE
 
@@ -71,6 +79,12 @@ class RiseCheck:
             return RiseResult((), is_suspect=False)
         runs = read_run_series(self.querier, sel) if has_runs else {}
         recent = read_series(self.querier, self.kinds, sel, MS_PER_MINUTE) | runs
+        latest = self._selection((self.now_ms - RELAPSE_MS) // MS_PER_MINUTE * MS_PER_MINUTE)
+        read_all_uploads = cache(partial(read_series, self.querier, self.kinds, latest, _UPLOAD_MS))
+
+        def read_uploads(key: SeriesKey) -> StepTotals:
+            return read_all_uploads().get(key, NO_STEPS)
+
         by_series, rises, is_suspect = defaultdict(list), list[Rise](), False
         for rise in sorted(known, key=lambda rise: rise.since_ms):
             by_series[rise.handler, rise.measure].append(rise)
@@ -80,23 +94,17 @@ class RiseCheck:
                 *key,
                 history=history.get(key, NO_STEPS),
                 recent=recent.get(key, NO_STEPS),
+                read_uploads=partial(read_uploads, key),
                 count_slow_calls=partial(self._count_slow_calls, key[0]),
+                known=by_series[key],
                 now_ms=self.now_ms,
                 is_of_runs=key in runs or any(rise.is_of_runs for rise in by_series[key]),
             )
-            own = tracker.rises(by_series[key])
-            is_suspect = is_suspect or any(map(tracker.may_be_ending, own))
-            rises += (_with_chart(rise, tracker) for rise in own)
-            is_suspect = is_suspect or (all(rise.is_over for rise in own) and tracker.is_suspect())
-        is_suspect = is_suspect or any(map(self._may_outlast_burst, rises))
+            rises += (_with_chart(rise, tracker) for rise in tracker.rises)
+            is_suspect = is_suspect or tracker.is_urgent
         rises.sort(key=lambda rise: (rise.measure is not Measure.FAILURES, -rise.excess))
         due = sorted(filter(_needs_cause, rises), key=lambda rise: rise.explained_ms)[:_MAX_EXPLAINED]
         return RiseResult(tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises), is_suspect)
-
-    def _may_outlast_burst(self, rise: Rise) -> bool:
-        """Return whether a severe rise is about to prove that it is no burst, which sends a message."""
-        is_open = rise.is_severe and bool(rise.episodes) and not rise.is_over
-        return is_open and abs(self.now_ms - rise.episodes[-1][0] - BURST_MS) <= MS_PER_MINUTE
 
     def _selection(self, start_ms: int) -> Selection:
         return Selection((self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), None, start_ms, self.now_ms)

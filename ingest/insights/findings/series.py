@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
@@ -32,6 +32,7 @@ class StepTotals:
     """The steps in which a handler had calls, oldest first. A step is a minute, an hour or one run of a script."""
 
     table: F64  #: float64[4, steps]: start, exclusive end, calls, total
+    _levels: dict[type[UsualLevel], UsualLevel] = field(default_factory=dict)
 
     @classmethod
     def regular(cls, start_ms: int, step_ms: int, calls: F64, totals: F64) -> StepTotals:
@@ -97,6 +98,12 @@ class StepTotals:
         first = length * int((totals / calls).argmin())
         return self[first : first + length]
 
+    def usual(self, model: type[UsualLevel]) -> UsualLevel:
+        """Return the usual level. It is cached, because the test of each pattern starts from it."""
+        if model not in self._levels:
+            self._levels[model] = model.fit(self)
+        return self._levels[model]
+
     def overlaps(self, periods: Iterable[Period]) -> Mask:
         """Return which steps overlap any of the periods."""
         overlaps = np.zeros(len(self), np.bool_)
@@ -120,20 +127,26 @@ class UsualAmount(NamedTuple):
 
     @classmethod
     def fit(cls, steps: StepTotals) -> UsualAmount:
-        """Estimate the level, without spikes."""
+        """Estimate the level, without bursts and the highest spike.
+
+        Spikes that recur are the tail of the distribution, and may be most of its mean. So may any among a few calls.
+        """
         means, weights = steps.means, independent_calls(steps.calls)
         middle = median(means)
         deviations = (means - middle) * np.sqrt(weights)
-        is_usual = (deviations <= _outlier_limit(deviations)) | (means < MIN_RISES[Measure.DURATION].factor * middle)
-        mean = max(1.0, steps[is_usual].mean)
-        squares = (means[is_usual] / mean - 1) ** 2 @ weights[is_usual]
-        return cls(mean, float(squares + PRIOR_VARIANCE) / max(1, int(is_usual.sum()) - 1))
+        is_spike = (deviations > _outlier_limit(deviations)) & (means >= MIN_RISES[Measure.DURATION].factor * middle)
+        if is_spike.any() and steps.calls.sum() >= MAX_INDEPENDENT_CALLS:
+            is_burst = np.convolve(is_spike, (1, 1, 1), "same") > 1
+            is_burst[deviations.argmax()] = True
+            steps, means, weights = steps[~(is_spike & is_burst)], means[~is_spike], weights[~is_spike]
+        mean = max(1.0, steps.mean)
+        return cls(mean, float((means / mean - 1) ** 2 @ weights + PRIOR_VARIANCE) / max(1, len(means) - 1))
 
-    def upper_bound(self, baseline: StepTotals) -> UsualAmount:
+    def upper_bound(self, baseline: StepTotals, errors: float = 1.0) -> UsualAmount:
         """Return a higher and noisier level, because a baseline of few calls can be low and even by chance."""
         calls = float(independent_calls(baseline.calls).sum())
         noise = self.noise + MAX_INDEPENDENT_CALLS / calls
-        return UsualAmount(self.mean * (1 + math.sqrt(noise / calls)), noise)
+        return UsualAmount(self.mean * math.exp(errors * math.sqrt(noise / calls)), noise)
 
     def scores(self, steps: StepTotals, level: float) -> F64:
         """Return each step's log-likelihood ratio: positive if ``level`` explains it better than the usual level."""
@@ -155,7 +168,7 @@ class UsualRate(NamedTuple):
         usual = steps[steps.totals < limit * steps.calls + MIN_BAD_CALLS]
         return cls(usual.mean, math.sqrt(0.5 + usual.totals.sum()) / float(usual.calls.sum()))
 
-    def upper_bound(self, _: StepTotals) -> UsualRate:
+    def upper_bound(self, _baseline: StepTotals, _errors: float = 1.0) -> UsualRate:
         """Return the same level, whose scores already allow for its error."""
         return self
 

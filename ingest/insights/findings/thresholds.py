@@ -115,7 +115,7 @@ LAST_RELEASE_MINUTES: Final = 180
 #: Minimum growth of a function's share, in percentage points.
 MIN_POINTS: Final = 2.0
 
-# Rises. Change these only together with the figures of ``make bench ARGS=findings``.
+# Rises. Change these only together with the figures of ``make bench ARGS=rises``.
 
 #: The smallest rise of each measure's mean. Load alone often causes less.
 MIN_RISES: Final = {
@@ -129,32 +129,27 @@ QUEUE_SPREADS: Final = 20.0
 MIN_RUN_RISE: Final = RiseSize(factor=2.0, added=1e9)
 #: A task that runs more often is judged like a route, because one burst could slow down several of its runs.
 MIN_JOB_INTERVAL_MS: Final = 90_000
-#: A call is bad if it fails, or takes this much longer than usual. A rise is severe if half of the calls are bad. The
-#: observed fraction may be lower if there are few calls, but not below this.
+#: A call is bad if it fails, or takes this much longer than usual. A rise is severe if half of the calls are bad.
 SEVERE_TIME: Final = RiseSize(factor=10.0, added=1e9)
-MIN_BAD_FRACTION: Final = 0.25
 MIN_BAD_CALLS: Final = 5
-#: However noisy the calls are, the limit of a bad one gives way by at most this fraction.
-MAX_SEVERE_TOLERANCE: Final = 0.4
+#: The allowance for sampling error, in a baseline and in a rise that is nearly severe.
+STANDARD_ERRORS: Final = 2.0
+#: Such a borderline rise waits this long. With delivery and an uncertain start, it is listed within three minutes.
+BORDERLINE_MS: Final = 130_000
 
 #: A step with this score is clearly high: twelve times as likely at the higher level as at the usual one.
 CLEAR_SCORE: Final = 2.5
+#: The evidence that ends a severe episode: about eight usual calls.
+RECOVERY_SCORE: Final = 2 * CLEAR_SCORE
 #: A burst of three minutes touches four steps.
 BURST_MS: Final = 4 * MS_PER_MINUTE
 #: A smaller rise is listed, but sends no message.
 NOTABLE_RISE_FACTOR: Final = 1.9
 #: From this factor on, a job sends one at its second run.
 NOTABLE_JOB_FACTOR: Final = 4.5
-#: These rises send one as soon as they outlast a burst. A healthy queue has waits of a second now and then.
-URGENT_RISES: Final = {
-    Measure.DURATION: RiseSize(factor=9.0, added=0.9e9),
-    Measure.QUEUE_TIME: RiseSize(factor=9.0, added=3e9),
-    Measure.FAILURES: RiseSize(factor=1.0, added=0.35),
-}
-#: Two steps can show a severe rise. Two hours or two runs must both be clear, and the runs without precedent.
+#: Two uploads can show a severe rise, and two hours a ramp. Two runs must both be clear, and without precedent.
 SUDDEN: Final = RisePattern(min_evidence=11.0, max_score=10.0, min_score=-10.0)
-HOURLY: Final = SUDDEN._replace(min_evidence=15.0)
-UNPRECEDENTED: Final = HOURLY._replace(above_peak=MIN_RISES[Measure.DURATION].factor)
+UNPRECEDENTED: Final = SUDDEN._replace(min_evidence=15.0, above_peak=MIN_RISES[Measure.DURATION].factor)
 #: Any other rise needs four clearly high steps besides a burst, or more steps that are less clear.
 LASTING: Final = RisePattern(min_evidence=9.0, max_score=CLEAR_SCORE, min_score=-CLEAR_SCORE, ignores_burst=True)
 #: Usual steps count little against trouble that comes and goes, so it needs more evidence, and twice the size.
@@ -163,6 +158,8 @@ INTERMITTENT: Final = LASTING._replace(min_evidence=20.0, min_score=-0.5)
 #: A series with fewer recent steps is extended to this many with earlier hours, from at most this many days.
 BASELINE_STEPS: Final = 45
 HISTORY_DAYS: Final = 14
+#: A series with enough steps but few calls in them is extended by this many hours.
+BASELINE_HOURS: Final = 3
 #: A baseline needs this many calls and this fraction of the steps. At most the last fraction of it may be clearly high.
 MIN_BASELINE_CALLS: Final = 5
 MIN_BASELINE_FRACTION: Final = 0.2

@@ -215,6 +215,6 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
 
 
 def _persists(symptom: Symptom) -> bool:
-    if symptom.evidence:  # needs one more episode, because bursts are so common that three can coincide
-        return symptom.evidence.is_lasting or symptom.episodes > RECURRING_EPISODES
-    return symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS or symptom.episodes >= RECURRING_EPISODES
+    if symptom.episodes >= RECURRING_EPISODES:
+        return True
+    return symptom.evidence.is_lasting if symptom.evidence else symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS

@@ -1,31 +1,23 @@
-"""The scenarios on which rises are scored: incidents with a known start, and uneventful weeks."""
+"""The scenarios on which rises are scored: incidents with a known start."""
 
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import numpy as np
 
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.hosts import grown_host
-from ingest.insights.findings.rise_findings import rise_findings
-from ingest.insights.findings.rise_tracking import Rise
-from ingest.insights.findings.series import independent_calls
 from tests.support.findings.simulated_calls import (
     DAY,
     DELIVERY_MS,
     HOUR,
     MINUTE,
-    ROUTE,
-    TASK,
     UPLOAD_MS,
     SimulatedRoute,
     SimulatedSeries,
-    summed,
 )
 
 #: Returns the minutes until the expected result, or infinity.
@@ -88,6 +80,19 @@ def step(fault: Fault, per_minute: float, history: int = DAY, is_deploy: bool = 
         if is_deploy:
             route.deploy(start - 1)
         return minutes_until(route.series(fault(route, slice(start, None))), start, start + HOUR + MINUTE)
+
+    return trial
+
+
+def message(fault: Fault, per_minute: float) -> Trial:
+    """The delay until the rise is lasting, which opens its incident."""
+
+    def trial(rng: np.random.Generator) -> float:
+        route, start = _route(rng, per_minute)
+        series = route.series(fault(route, slice(start, None)))
+        checks = series.watch(series.checks(start, start + HOUR))
+        now = next((now for now, rise in checks if rise and rise.is_lasting), math.inf)
+        return (now - start + DELIVERY_MS / UPLOAD_MS) / MINUTE
 
     return trial
 
@@ -187,6 +192,7 @@ def scenarios() -> Iterator[Scenario]:
         yield Scenario(f"{name}, 10/min, 5 minutes of history", step(fault, 10, history=5 * MINUTE), 3)
         yield Scenario(f"{name}, 10/min, relapse", relapse(fault, 10), 3)
         yield Scenario(f"{name}, 10/min, intermittent, as one finding", intermittent(fault, 10), 15)
+        yield Scenario(f"{name}, 10/min, message", message(fault, 10), 5, has_goal=False)
         for rate in (10, 600):
             yield Scenario(f"{name}, {rate}/min, recovery", recovery(fault, rate), 3)
     for rate in (2, 10, 60, 600):
@@ -195,137 +201,10 @@ def scenarios() -> Iterator[Scenario]:
         yield Scenario(f"2x, {rate}/min", step(slower(2), rate), 60, has_goal=False)
     yield Scenario("2x, 60/min, with a deploy", step(slower(2), 60, is_deploy=True), 10)
     yield Scenario("2x, 60/min, relapse", relapse(slower(2), 60), 10)
+    yield Scenario("50x, 10/min, message", message(slower(50), 10), 5, has_goal=False)
     yield Scenario("5x, 5/min", step(slower(5), 5), 10, has_goal=False)
     yield Scenario("4x, 60/min, intermittent, as one finding", intermittent(slower(4), 60), 45, has_goal=False)
     yield Scenario("a tenth fails, 60/min", step(tenth_fails, 60), 10, has_goal=False)
     yield Scenario("ramp, 10/min, before it is 4x", ramp(10), round(360 * math.log10(4)) - 1)
     for name, interval, runs in (("every 3 minutes", 3 * MINUTE, 200), ("hourly", HOUR, 30), ("nightly", DAY, 7)):
         yield Scenario(f"5x, job, {name}", slow_job(interval, runs), 2, unit="runs")
-
-
-# --------------------------------------------------------------------------------------------------- uneventful weeks
-
-
-def quiet_service(rng: np.random.Generator, days: int) -> Iterator[tuple[SimulatedRoute, SimulatedSeries]]:
-    """Yield five routes with bursts, three jobs and a queue. There is a deploy per day; one service in four sleeps."""
-    length, average_at = days * DAY, int(rng.integers(DAY))
-    deploys, sleeps_at_night = rng.integers(0, length, days).tolist(), rng.random() < 0.25
-    for rate in (0.3, 2, 10, 60, 600):
-        route = SimulatedRoute.ordinary(rng, length, rate, average_at)
-        route.handler = ROUTE._replace(name=f"/{rate}")
-        route.add_bursts(length)
-        if sleeps_at_night:
-            route.calls.reshape(days, DAY)[:, : 8 * HOUR] = 0
-        for start in (*deploys, *range(8 * HOUR, length if sleeps_at_night else 0, DAY)):
-            route.deploy(start)
-        yield from ((route, route.series(measure)) for measure in (Measure.DURATION, Measure.FAILURES))
-    for interval in (3 * MINUTE, HOUR, DAY):
-        job = SimulatedRoute.job(rng, length, interval)
-        job.handler, job.variation = TASK._replace(name=f"every_{interval}"), rng.uniform(0.03, 0.8)
-        yield job, job.series(Measure.DURATION)
-    yield _queue(rng, length)
-
-
-def _queue(rng: np.random.Generator, length: int) -> tuple[SimulatedRoute, SimulatedSeries]:
-    """One worker gets ten tasks per minute at random, and is busy for 5 to 40 % of the day (Lindley's recursion)."""
-    route = SimulatedRoute.ordinary(rng, length, 10)
-    uploads = np.repeat(np.arange(length), route.calls)
-    gaps_ns = np.diff(np.sort(uploads + rng.random(len(uploads))), prepend=0) * UPLOAD_MS * 1e6
-    work_ns = np.cumsum(rng.exponential(rng.uniform(0.05, 0.4) * 6e9, len(uploads)) - gaps_ns)
-    waits_ns = 2e6 + work_ns - np.minimum.accumulate(work_ns)
-    return route, SimulatedSeries(TASK, Measure.QUEUE_TIME, route.calls, np.bincount(uploads, waits_ns, length), 3)
-
-
-def suspicious_checks(series: SimulatedSeries) -> list[int]:
-    """Return the few checks that could find a rise, so that months take minutes.
-
-    This is a rough and more lenient version of the test, for all minutes at once. ``--exhaustive`` runs every check.
-    """
-    calls, totals = summed(series.calls, MINUTE), summed(series.totals, MINUTE)
-    [minutes] = calls.nonzero()
-    calls, totals = calls[minutes], totals[minutes]
-    means, counts = totals / calls, np.arange(1, len(minutes) + 1)
-
-    def trailing(line: np.ndarray, length: int) -> np.ndarray:
-        sums = line.cumsum()
-        sums[length:] -= sums[:-length].copy()
-        return sums
-
-    def earlier_mean(line: np.ndarray) -> np.ndarray:
-        return (trailing(line, 70) - trailing(line, 10) + line[:5].mean()) / (1 + np.clip(counts - 10, 0, 60))
-
-    if series.measure is Measure.FAILURES:
-        usual = max(0.002, float(np.median(summed(totals, 60) / summed(calls, 60))))
-        scores = totals * math.log(3 + 0.03 / usual) - calls * (2 * usual + 0.03)
-        is_sudden = (means > 0.15) & (trailing(totals, 12) >= 5) & (trailing(means > 0.1, 12) >= 2)
-    elif series.measure is Measure.QUEUE_TIME:
-        usual = earlier_mean(means)
-        limit = np.where(minutes < 1440, 5 * usual, 10 * means.mean())
-        scores, is_sudden = (
-            np.where(means > limit, 3, -3),
-            (means > np.maximum(limit, 0.3e9)) & (trailing(means > limit / 3, 2) > 1),
-        )
-    else:
-        typical, weights = np.minimum(means, np.quantile(means, 0.985)), independent_calls(calls)
-        usual = earlier_mean(typical)
-        noise = 0.8 * earlier_mean((typical / usual - 1) ** 2 * weights) + 0.01
-        scores = (means / usual / 2 - math.log(2)) * weights / noise
-        if series.handler.label == "task":
-            is_sudden = (trailing(scores > 2, 2) > 1) | (counts < 12)
-        else:
-            is_slow = means > np.maximum(4 * usual, usual + 0.4e9)
-            is_sudden = (trailing(is_slow, 2) > 0) & (trailing(scores > 1, 3) > 1) & (trailing(calls * is_slow, 8) > 4)
-    sums = np.clip(scores, -2, 2.5).cumsum()
-    is_lasting = (sums - np.minimum.accumulate(sums) > 12) | (trailing(scores > 2, 40) >= 11)
-    chosen = minutes[(is_sudden | is_lasting) & (scores > 0)]
-    checks = np.union1d(chosen, chosen + 1) * MINUTE + series.phase
-    return checks[checks < len(series.calls)].tolist()
-
-
-def quiet_rises(
-    seed: int, services: int, days: int, is_exhaustive: bool = False
-) -> Iterator[tuple[str, SimulatedRoute, SimulatedSeries, list[tuple[int, Rise | None]]]]:
-    """Yield each series of some uneventful services, with the results of its checks."""
-    for number in range(services):
-        for route, series in quiet_service(np.random.default_rng((seed, number)), days):
-            checks = series.checks(MINUTE, days * DAY) if is_exhaustive else suspicious_checks(series)
-            yield f"service-{number}", route, series, list(series.watch(checks, days * DAY))
-
-
-def count_quiet_findings(seed: int, services: int, days: int, is_exhaustive: bool = False) -> Counter[str]:
-    """Count the findings of uneventful services by what really happened. A relapse counts again."""
-    counts: Counter[str] = Counter()
-    for _, route, series, checks in quiet_rises(seed, services, days, is_exhaustive):
-        for (_, earlier), (now, rise) in zip([(0, None), *checks], checks, strict=False):
-            if rise and not earlier:
-                counts[_truth(route, series, slice(max(0, now - 4 * MINUTE), now))] += 1
-    return counts
-
-
-def _truth(route: SimulatedRoute, series: SimulatedSeries, during: slice) -> str:
-    """Classify a finding by the size of the simulated burst, as a fraction of a severe one."""
-    if series.measure is Measure.FAILURES:
-        size = route.failure_rate[during].max() / 0.5
-    else:
-        factor = route.slowdown[during].max()
-        size = min(factor / 10, (factor - 1) * route.usual_ns[during].mean() / 1e9)
-    return (
-        "severe burst"
-        if size >= 1
-        else "half-severe burst"
-        if size >= 0.5
-        else "mild burst"
-        if size > 0.05
-        else "noise"
-    )
-
-
-def quiet_findings(seed: int, services: int = 20, days: int = 7) -> Iterator[tuple[int, list[Finding]]]:
-    """Yield the time and the findings of each minute in which any is listed, and of the minute after."""
-    listed: dict[int, list[Finding]] = defaultdict(list)
-    for service, _, _, checks in quiet_rises(seed, services, days):
-        for now, rise in checks:
-            if rise:
-                listed[now // MINUTE + 1] += rise_findings(service, [rise])
-    for minute in sorted({*listed, *(minute + 1 for minute in listed)}):
-        yield minute * MINUTE * UPLOAD_MS, listed[minute]

@@ -13,6 +13,7 @@ from ingest.insights.findings.call_series import CACHED_HOURS
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.rises import recent_start_ms
 from ingest.insights.findings.series import Period, StepTotals
+from ingest.insights.findings.thresholds import RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
@@ -55,16 +56,20 @@ class SimulatedSeries:
                 )
                 history = hours[: hours.starts.searchsorted(start_ms)][-CACHED_HOURS:]
                 recent = StepTotals.regular(start_ms, MS_PER_MINUTE, calls, totals)
-                count = partial(self._count_slow_calls, now)
-                tracker = RiseTracker(self.handler, self.measure, history, recent, count, now_ms)
-                rises = tracker.rises(rises)
+                readers = partial(self._uploads, now), partial(self._count_slow_calls, now)
+                tracker = RiseTracker(self.handler, self.measure, history, recent, *readers, rises, now_ms)
+                rises = tracker.rises
                 ongoing = rises[-1] if rises and not rises[-1].is_over else None
                 yield now, ongoing
                 regular = self.checks(now + 1, now + 1 + MINUTE)[0]
-                if regular < len(self.calls) and (tracker.may_be_ending(ongoing) if ongoing else tracker.is_suspect()):
+                if regular < len(self.calls) and tracker.is_urgent:
                     due = now + (1 if (regular - now) % 3 == 0 else 2)  # ticks are one and a half uploads apart
                 elif ongoing and regular < end:
                     due = regular
+
+    def _uploads(self, now: int) -> StepTotals:
+        start = max(0, now - RELAPSE_MS // UPLOAD_MS)
+        return StepTotals.regular(start * UPLOAD_MS, UPLOAD_MS, self.calls[start:now], self.totals[start:now])
 
     def _count_slow_calls(self, now: int, period: Period, limit_ns: float) -> float | None:
         """Divide each upload's total among its calls, as gamma-distributed durations with that sum would be."""

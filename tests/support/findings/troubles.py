@@ -68,6 +68,8 @@ def notifications(checks: Iterable[tuple[int, Sequence[Finding]]]) -> Iterator[t
     """Yield the time and the incident of each message. After the last check, there are no findings."""
     by_time, incidents = dict(checks), list[Incident]()
     for now_ms in range(min(by_time, default=0), max(by_time, default=0) + 60 * MINUTE_MS, MINUTE_MS):
+        if not incidents and now_ms not in by_time:
+            continue
         known = [incident for incident in incidents if not 0 < incident.closed_ms < now_ms - 30 * MINUTE_MS]
         incidents = track(known, linked(by_time.get(now_ms, ()), now_ms), now_ms)
         fired = (incident for incident in incidents if incident.fired_ms)

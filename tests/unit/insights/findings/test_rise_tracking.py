@@ -1,4 +1,4 @@
-"""When a rise begins and ends. Error rates under noise are measured by ``make bench ARGS=findings``."""
+"""When a rise begins and ends. Error rates under noise are measured by ``make bench ARGS=rises``."""
 
 import msgspec
 import numpy as np
@@ -8,7 +8,7 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.rise_findings import rise_findings
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.series import NO_STEPS, StepTotals
-from tests.support.findings.simulated_calls import MINUTE, ROUTE, TASK, SimulatedSeries
+from tests.support.findings.simulated_calls import HOUR, MINUTE, ROUTE, TASK, SimulatedRoute, SimulatedSeries
 
 pytestmark = pytest.mark.slow
 
@@ -21,9 +21,9 @@ def series_of(levels_ms, measure=Measure.DURATION, handler=ROUTE, per_minute=60)
 
 
 def listed(series, first_minute=0, every=1):
-    """Return the rise of each minute in which one is listed."""
+    """Return the rise of each minute whose regular check lists one."""
     checks = series.watch(series.checks(first_minute * MINUTE, len(series.calls))[::every])
-    return {now // MINUTE: rise for now, rise in checks if rise}
+    return {now // MINUTE: rise for now, rise in checks if rise and now % MINUTE == series.phase}
 
 
 @pytest.mark.parametrize(
@@ -47,10 +47,10 @@ def test_the_start_is_found_without_earlier_checks(levels_ms, start):
     assert (rise and rise.since_ms // 60_000) == start
 
 
-@pytest.mark.parametrize("measure", [Measure.DURATION, Measure.QUEUE_TIME])
-def test_a_relapse_after_a_long_incident_is_found_and_ends_as_fast_as_the_first_time(measure):
+@pytest.mark.parametrize(("measure", "delay"), [(Measure.DURATION, 1), (Measure.QUEUE_TIME, 2)])
+def test_a_relapse_after_a_long_incident_is_found_and_ends_as_fast_as_the_first_time(measure, delay):
     rises = listed(series_of([50] * 60 + [20_000] * 130 + [50] * 10 + [20_000] * 5 + [50] * 5, measure), 55)
-    assert list(rises) == [*range(61, 190), *range(201, 205)]
+    assert list(rises) == [*range(60 + delay, 190), *range(200 + delay, 205)]
     assert {(rise.since_ms, rise.before, rise.after) for rise in rises.values()} == {(3_600_000, 50e6, 20e9)}
 
 
@@ -92,7 +92,9 @@ def test_a_rise_that_version_0_10_stored_is_continued(level, is_over):
     stored = {"handler": ROUTE, "measure": "duration", "release": "1", "since_ms": 0}
     known = msgspec.convert(stored | {"before": 1e8, "after": 4e8, "excess": 1.0}, Rise)
     recent = StepTotals.regular(3_600_000, 60_000, np.full(60, 60.0), np.full(60, 60 * level))
-    [rise] = RiseTracker(ROUTE, Measure.DURATION, NO_STEPS, recent, lambda *_: None, 7_200_000).rises([known])
+    [rise] = RiseTracker(
+        ROUTE, Measure.DURATION, NO_STEPS, recent, lambda: recent, lambda *_: None, [known], 7_200_000
+    ).rises
     assert (rise.since_ms, rise.is_over) == (0, is_over)
 
 
@@ -109,3 +111,48 @@ def test_every_finding_of_an_erratic_series_shows_an_increase_in_ordered_episode
         times_ms = [rise.baseline_ms[1], rise.since_ms, *np.ravel(rise.episodes)]
         assert times_ms == sorted(times_ms)
         assert rise.after > rise.before
+
+
+@pytest.mark.parametrize("per_minute", [0.5, 2, 10, 600])
+@pytest.mark.parametrize("history", [20 * MINUTE, 5 * HOUR])
+def test_a_finding_shows_the_true_levels_within_their_sampling_error(per_minute, history):
+    for seed in range(10):
+        start, end = history + seed, history + HOUR
+        route = SimulatedRoute.ordinary(np.random.default_rng(seed), end, per_minute, start)
+        route.slowdown[start:] = 200
+        series = route.series(Measure.DURATION)
+        now, rise = next((now, rise) for now, rise in series.watch(series.checks(start, end)) if rise)
+
+        for shown, period in ((rise.before, slice(max(0, start - HOUR), start)), (rise.after, slice(start, now))):
+            error = np.hypot(route.variation / np.sqrt(route.calls[period].sum()), 0.04)  # with the drift
+            assert abs(np.log(shown / (route.usual_ns * route.slowdown)[period].mean())) < 3 * error
+
+
+def test_the_baseline_includes_the_slow_calls_that_are_usual():
+    levels_ms = [*[20] * 4, 820, *[20] * 5] * 10 + [9000] * 4
+    [rise] = listed(series_of(levels_ms, per_minute=2), 103).values()
+    assert (rise.before, rise.after) == (pytest.approx(100e6, rel=0.1), 9e9)
+
+
+def test_the_minutes_of_a_recovery_do_not_lower_the_figure():
+    rises = listed(series_of([100] * 40 + [300] * 10 + [100] * 6), 45)
+    assert max(rises) > 50
+    assert {rise.after for rise in rises.values()} == {300e6}
+
+
+@pytest.mark.parametrize(
+    ("percents", "calls", "is_listed", "is_lasting"),
+    [
+        pytest.param([90] * 2, 10, True, False, id="a severe burst"),
+        pytest.param([40] * 2, 5, False, False, id="a short borderline burst"),
+        pytest.param([40] * 3, 5, True, False, id="a long borderline burst"),
+        pytest.param([40] * 3, 100, False, False, id="enough calls to know better"),
+        pytest.param([90] * 3 + [0] + [90] * 3, 10, True, False, id="two bursts"),
+        pytest.param([50] * 5, 10, True, True, id="an outage"),
+    ],
+)
+def test_failures_are_listed_and_announced_by_their_severity(percents, calls, is_listed, is_lasting):
+    failures = np.repeat([0] * 30 + percents + [0] * 2, MINUTE) * calls // 100
+    series = SimulatedSeries(ROUTE, Measure.FAILURES, np.full(len(failures), calls), failures, 3)
+    rises = listed(series, 30).values()
+    assert (bool(rises), any(rise.is_lasting for rise in rises)) == (is_listed, is_lasting)

@@ -8,12 +8,14 @@ import msgspec
 import pytest
 
 from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.findings import FindingKind
 from ingest.insights.findings.schedule import CheckRecord
 from ingest.insights.findings.watch import FindingsState, FindingsWatch
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.limits import DEFAULT_LIMITS
+from ingest.querier.types import Selection
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
@@ -205,15 +207,15 @@ def test_a_severe_release_is_listed_within_two_minutes_and_stays_one_finding_aft
         assert (evidence.release, evidence.site.line, evidence.since_ms) == ("2", 30, traffic.start_ms + 4 * 60_000)
 
 
-def test_the_slow_first_calls_of_new_processes_are_no_rise():
+@pytest.mark.parametrize(("processes", "is_listed"), [(24, False), (1, True)])
+def test_slow_calls_are_no_rise_if_each_is_the_first_of_its_process(processes, is_listed):
     traffic = Traffic()
-    run(traffic, 0, 13, order())
-    first_call = [replace(order(HANGING, HANGING)[0], per_second=0.1)]
-    for process in range(24):
-        serve(traffic, (600 + 5 * process, 601 + 5 * process), first_call, replay=True, process=str(process))
+    run(traffic, 0, 13, [replace(order()[0], per_second=0.1)])
+    slow = [replace(order(HANGING, HANGING)[0], per_second=0.1)]
+    for call in range(24):
+        serve(traffic, (600 + 5 * call, 601 + 5 * call), slow, replay=True, process=str(call % processes))
     [state] = states(traffic, 12)
-    assert state.findings == []
-    assert state.suspects == ("shop",)
+    assert bool(state.findings) is is_listed
 
 
 def test_a_slowdown_and_the_failures_that_come_with_it_each_have_their_own_line():
@@ -233,3 +235,18 @@ def test_a_nightly_script_is_compared_with_earlier_nights():
         script.run(-86_400 * nights_ago - 120, seconds, 1)
     [finding] = (finding for finding in tenant_of(script).findings() if finding.kind is FindingKind.RISE)
     assert (finding.change, finding.chart.label) == ("10 s → 50 s", "mean duration, 6 days")
+
+
+def test_hours_that_were_cached_one_by_one_equal_those_read_at_once():
+    traffic, cache = Traffic(), HourlySeriesCache()
+    for hour, views in ((-5, USUAL), (-4, [ORDER]), (-2, SLOW)):
+        run(traffic, 60 * hour, 60 * hour + 1, views)
+    querier, _ = traffic.stored()
+    for hour in range(-5, 1):
+        recent = Selection((TENANT,), (), None, (traffic.start_ms // 3_600_000 + hour) * 3_600_000, NOW_MS)
+        cached, fresh = (
+            {key: steps.table.tolist() for key, steps in source.before(querier, CallKinds(""), recent).items()}
+            for source in (cache, HourlySeriesCache())
+        )
+        assert cached == fresh
+    assert max(len(starts) for starts, *_ in cached.values()) == 3

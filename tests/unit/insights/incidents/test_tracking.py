@@ -85,7 +85,7 @@ def episodes(period: int, length: int) -> Callable[[int], list[Finding]]:
 
 def test_intermittent_trouble_is_one_incident() -> None:
     assert messages(episodes(10, 5), 60) == [(5, "shop is slow"), (86, "shop was slow")]
-    assert messages(episodes(10, 1), 60) == [(31, "shop is slow"), (82, "shop was slow")]
+    assert messages(episodes(10, 1), 60) == [(21, "shop is slow"), (82, "shop was slow")]
 
 
 def test_a_relapse_after_the_closing_message_notifies_as_fast_as_the_first_time() -> None:
