@@ -17,7 +17,7 @@ roster on its disk, and merges it back if Redis loses the original.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from ring.core.desc import RingDesc
@@ -55,8 +55,9 @@ class Roster:
     id: str = ""  #: changes whenever Redis has lost updates; empty if there is no roster
     version: int = 0
     members: Mapping[str, RosterMember] = field(default_factory=dict)
-    #: Tombstones with the last zone and tokens checksum, so that an old copy does not restore these members.
-    departed: Mapping[str, tuple[str, int | None]] = field(default_factory=dict)
+    #: Tombstones, so that an old copy does not restore these members. One that returns may store pushes that were
+    #: queued before it left, so its tombstone retains its position and receives repairs.
+    departed: Mapping[str, RosterMember] = field(default_factory=dict)
 
     # --------------------------------------------------------------------------------------------------- reading
 
@@ -92,11 +93,9 @@ class Roster:
     # -------------------------------------------------------------------------------------------------- changing
 
     def with_member(self, name: str, member: RosterMember) -> Roster:
-        """Add or update a member. One that returns starts from its last position, which queued pushes may assume."""
         departed = dict(self.departed)
-        if name in departed:
-            zone, tokens_checksum = departed.pop(name)
-            member = replace(member, zone=zone, tokens_checksum=tokens_checksum)
+        if (former := departed.pop(name, None)) is not None:
+            member = replace(member, zone=former.zone, tokens_checksum=former.tokens_checksum, repair=former.repair)
         return replace(self, members={**self.members, name: member}, departed=departed)
 
     def without(self, name: str) -> Roster:
@@ -105,14 +104,13 @@ class Roster:
             return self
         members = dict(self.members)
         member = members.pop(name, RosterMember(incarnation=""))
-        tombstones = [*self.departed.items(), (name, (member.zone, member.tokens_checksum))]
+        tombstones = [*self.departed.items(), (name, replace(member, replications=frozenset()))]
         return replace(self, members=members, departed=dict(tombstones[-MAX_DEPARTED:]))
 
     def after_loss(self, name: str, event: str = "may have lost data") -> Roster:
         """Request a repair from every member that may have replicas of the data of ``name``."""
         lost = self.members.get(name)
-        peers = [other for other, peer in self.members.items() if other != name and _may_share_writes(lost, peer)]
-        return self._with_repairs(peers, f"{name} {event}")
+        return self._with_repairs(f"{name} {event}", lambda peer: peer is not lost and _may_share_writes(lost, peer))
 
     def after_forgetting(self, name: str) -> Roster:
         """Give up the data of ``name``. Does nothing if it has left with everything uploaded."""
@@ -128,7 +126,7 @@ class Roster:
         moved = self.with_member(name, replace(member, zone=zone, tokens_checksum=tokens_checksum))
         if member.tokens_checksum is None and member.zone in ("", zone):
             return moved
-        return moved._with_repairs(list(self.members), f"{name} changed its zone or tokens")
+        return moved._with_repairs(f"{name} changed its zone or tokens")
 
     def merged(self, copy: Roster) -> Roster:
         """Restore the content of a roster that Redis has lost. The invariant holds for any order of merges."""
@@ -142,13 +140,16 @@ class Roster:
             current = roster.members.get(name)
             # These changes were made without knowledge of the members that have just been restored.
             if current is None or current.incarnation != saved.incarnation:
-                roster = roster._with_repairs(list(roster.members), f"{name} may have lost data")
+                roster = roster._with_repairs(f"{name} may have lost data")
         return roster
 
-    def _with_repairs(self, names: list[str], cause: str) -> Roster:
+    def _with_repairs(self, cause: str, is_affected: Callable[[RosterMember], bool] = lambda _: True) -> Roster:
         repair = Repair(cause, self.version)
-        repairing = {name: replace(self.members[name], repair=repair) for name in names}
-        return replace(self, members={**self.members, **repairing})
+
+        def requested(members: Mapping[str, RosterMember]) -> dict[str, RosterMember]:
+            return {name: replace(peer, repair=repair) if is_affected(peer) else peer for name, peer in members.items()}
+
+        return replace(self, members=requested(self.members), departed=requested(self.departed))
 
 
 NO_ROSTER = Roster()

@@ -123,6 +123,17 @@ def test_a_return_starts_a_repair_only_with_other_tokens(
     assert cluster.repairing() == repairing
 
 
+def test_a_loss_also_concerns_an_ingester_that_has_left_and_may_have_queued_pushes(cluster: ThreeZones) -> None:
+    cluster.webs[0].refresh()
+    cluster.bucket.accepts_uploads = True
+    assert cluster.machines[0].process.stop(flushes=True)
+    cluster.bucket.accepts_uploads = False
+    cluster.webs[0].push(2)  # by a stale view of the ring
+    cluster.forget(cluster.machines.pop())
+    cluster.resume()
+    assert cluster.repairing() == {"a0", "b1"}
+
+
 def test_an_ingester_that_restarts_after_its_reply_is_queried_again(cluster: ThreeZones) -> None:
     [web] = cluster.webs
     web.refresh()
