@@ -46,7 +46,8 @@ def worker_panel(scope: ServiceScope) -> dict[str, Any]:
     if WORKER_CAPACITY not in scope.service.types.every or (charts := scope.charts()) is None:
         return {}
     grid = charts.grid
-    pools = read_worker_time(scope.page.process_state, replace(scope.whole, start_ms=grid.start_ms), grid.step_ms)
+    charted = replace(scope.whole, start_ms=grid.start_ms)
+    pools = read_worker_time(scope.page.process_state, charted, grid.step_ms, by_handler=False)
     # The axis may begin with the baseline.
     totals = {
         pool: WorkerTime.total(step for time_ms, step in steps.items() if time_ms >= scope.whole.start_ms)

@@ -52,17 +52,27 @@ class ProcessStateReader:
         return replace(sel, start_ms=start_ms, end_ms=end_ms)
 
     def totals(
-        self, sel: Selection, kinds: Sequence[ProfileType], group_by: Iterable[str], step_ms: int = 1
+        self,
+        sel: Selection,
+        kinds: Sequence[ProfileType],
+        group_by: Iterable[str],
+        step_ms: int = 1,
+        by_leaf: bool = True,
     ) -> tuple[int, list[Totals]]:
         """Return the start of the first step, and the totals of each type by leaf. The default step is one upload."""
         sel = self.bounded(sel)
-        return sel.start_ms, self.value(totals_by_type(self.querier, sel, kinds, step_ms, sorted({*group_by}), True))
+        return sel.start_ms, self.value(totals_by_type(self.querier, sel, kinds, step_ms, sorted({*group_by}), by_leaf))
 
     def rows(
-        self, sel: Selection, kinds: Sequence[ProfileType], group_by: Iterable[str], step_ms: int = 1
+        self,
+        sel: Selection,
+        kinds: Sequence[ProfileType],
+        group_by: Iterable[str],
+        step_ms: int = 1,
+        by_leaf: bool = True,
     ) -> list[list[TotalRow]]:
         """Like :meth:`totals`, as rows. Meant for rare events."""
-        start_ms, tables = self.totals(sel, kinds, group_by, step_ms)
+        start_ms, tables = self.totals(sel, kinds, group_by, step_ms, by_leaf)
         return [list(_rows(table, start_ms, step_ms)) for table in tables]
 
     def process_labels(self, sel: Selection) -> frozenset[str]:

@@ -59,11 +59,11 @@ class WorkerTime:
 
 
 def read_worker_time(
-    reader: ProcessStateReader, sel: Selection, step_ms: int
+    reader: ProcessStateReader, sel: Selection, step_ms: int, by_handler: bool = True
 ) -> dict[WorkerPool, dict[int, WorkerTime]]:
     """Return the time of each pool by the start of the step. Steps in which no capacity is known are missing."""
     group_by = LABEL_SERVICE_NAME, LABEL_WORKER_POOL
-    capacity, busy = reader.rows(sel, (WORKER_CAPACITY, WORKER_BUSY), group_by, step_ms)
+    capacity, busy = reader.rows(sel, (WORKER_CAPACITY, WORKER_BUSY), group_by, step_ms, by_leaf=by_handler)
     pools: dict[WorkerPool, dict[int, WorkerTime]] = defaultdict(dict)
     for row in capacity:
         pool = WorkerPool(*(label_value(row.labels, name) for name in group_by))
