@@ -5,6 +5,7 @@ the base release and another random interval of the other release. The intervals
 independent. With the word ``crowded``, a changing number of busy processes runs too.
 
 With the word ``simulated``, it prints the error rates on simulated releases instead, as ``findings`` also does.
+Add ``tuning`` while choosing thresholds, so that the published figures come from other recordings.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
 from tests.integration.agent.receiver import PROGRAMS, environment
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
-from tests.support.comparing.scoreboard import scores
+from tests.support.comparing.scoreboard import HELD_OUT_SEEDS, TUNING_SEEDS, scores
 
 SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", sized(300, 6)))
 COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(100, 1)))
@@ -127,8 +128,9 @@ def is_right(release: str, result: Any) -> bool:
 
 
 def print_error_rates() -> None:
-    """Print the false alarms and misses of verdicts. Tune thresholds on other seeds than these."""
-    for score in scores(range(sized(10, 1))):
+    """Print the false alarms and misses of verdicts."""
+    seeds = TUNING_SEEDS if "tuning" in sys.argv else HELD_OUT_SEEDS
+    for score in scores(seeds[: sized(len(seeds), 1)]):
         kind, errors = ("false alarms", score.alarms) if score.is_harmless else ("missed", score.trials - score.alarms)
         figure = {"name": f"verdicts: {score.scenario}, {kind}", "value": errors, "trials": score.trials}
         print(json.dumps(figure), flush=True)

@@ -6,6 +6,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from random import Random
 
 from phlareweb.agent.schemas import GARBAGE_COLLECTION
@@ -19,6 +20,8 @@ _DISPATCH = ("_get_response", f"{_PACKAGES}/django/core/handlers/base.py", 197)
 _SERVER = (("<module>", "/venv/bin/gunicorn", 8), ("Timing.__call__", "/srv/middleware.py", 12), _DISPATCH)
 _FILES = {"importlib": "<frozen importlib._bootstrap>", "asyncio": "/usr/lib/python3.12/asyncio/streams.py"}
 _UPLOAD_S, _PERIOD_NS = 10, 10**7
+#: The CPU time per stack at the full rate of the native sampler.
+FULL_RATE_MS = 4
 _DURATION = ("duration", "nanoseconds")
 _STACK_WEIGHTS = {"process_cpu": 1, "wall": 5}
 _TYPES = {
@@ -52,8 +55,9 @@ class Work:
     caller: int = 0  #: the line of the function ``view`` that calls ``function``, if it is a helper
     contention: float = 0  #: its wait grows by this multiple of the slowdown of a busy host
     destination: str = ""  #: set if its wait is an outgoing call
+    is_overdue: bool = False  #: it runs when its call has lasted unusually long, so its stacks are never thinned
 
-    @property
+    @cached_property
     def stack(self) -> tuple[Frame, ...]:
         own = (("view", "/srv/views.py", self.caller), (self.function, "/srv/views.py", self.line))
         below = (frame.split(":") for frame in (self.below or f"lib:{self.library}").split())
@@ -90,6 +94,7 @@ def serve(
     """
     rng, durations = traffic.rng, defaultdict(list)
     process = tuple(sorted({"service_name": "shop", **labels}.items()))
+    overdue = {work.stack for view in views for work in view.work if work.is_overdue}
     for start_s in range(*during, _UPLOAD_S):
         sums: dict[str, dict[tuple, list[float]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
         for view in views:
@@ -129,7 +134,9 @@ def serve(
         for name in sums:
             types, values = _TYPES[name], sums[name]
             if stack_ms and name in _STACK_WEIGHTS:
-                types, values = (*types, ("samples", "count")), _drawn(values, _STACK_WEIGHTS[name] * stack_ms, rng)
+                types, weight = (*types, ("samples", "count")), _STACK_WEIGHTS[name]
+                dense = {key: values.pop(key) for key in list(values) if key[0] in overdue}
+                values = _drawn(values, weight * stack_ms, rng) | _drawn(dense, weight * FULL_RATE_MS, rng)
             samples = [Sample(stack, tuple(both[: len(types)]), own) for (stack, own), both in values.items()]
             period_type = types[0] if name in ("process_cpu", "wall") else ("", "")
             time_ns = (traffic.start_ms + 1000 * start_s) * 10**6

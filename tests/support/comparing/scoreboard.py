@@ -20,11 +20,13 @@ from ingest.insights.service_stats.outliers import read_outlier
 from ingest.profiles.limits import Limits
 from ingest.querier.service import Querier
 from ingest.storage.head.head import Head
-from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.requests import FULL_RATE_MS, View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import MemorySources
 
+#: Thresholds are chosen with the first seeds. Published figures come from the second.
+TUNING_SEEDS, HELD_OUT_SEEDS = range(10), range(1000, 1010)
 BASELINES_PER_HEAD = 3
 _GATE = Limit("+", 2)
 #: Standard deviations of logarithms: of the speed between machines, over time, and of one route between processes.
@@ -53,6 +55,7 @@ class Site:
     busy: float = 1  #: its factor on the duration of computing
     has_states: bool = True
     stack_ms: float = 10  #: the CPU time per stack; more in a service that has run for a while
+    young_seconds: int = 0  #: until then, stacks are taken at the full rate
     episode: tuple[int, View] | None = None  #: further calls in the upload at this second
 
     def plus(self, *work: Work, routes: slice = slice(1)) -> Site:
@@ -71,7 +74,7 @@ class Site:
         machine = self.speed * rng.lognormvariate(0, _MACHINE)
         processes = [(rng.lognormvariate(0, _PROCESS), rng.uniform(0.7, 1.3)) for _ in self.views]
         runnable = "[runnable]" if self.has_states else ""
-        run = partial(serve, traffic, busy=self.busy, runnable=runnable, stack_ms=self.stack_ms, **labels)
+        run = partial(serve, traffic, busy=self.busy, runnable=runnable, **labels)
         for start_s in range(0, self.seconds, _PERIOD_S):
             speed = machine * rng.lognormvariate(0, _DRIFT)
             views = [
@@ -82,9 +85,10 @@ class Site:
                 )
                 for view, (own, sensitivity) in zip(self.views, processes, strict=True)
             ]
-            run((start_s, min(start_s + _PERIOD_S, self.seconds)), views, replay=self.is_suite)
+            stack_ms = FULL_RATE_MS if start_s < self.young_seconds else self.stack_ms
+            run((start_s, min(start_s + _PERIOD_S, self.seconds)), views, replay=self.is_suite, stack_ms=stack_ms)
         if self.episode:
-            run((self.episode[0], self.episode[0] + 1), [self.episode[1]], replay=True)
+            run((self.episode[0], self.episode[0] + 1), [self.episode[1]], replay=True, stack_ms=self.stack_ms)
 
 
 @dataclass(frozen=True)
@@ -110,7 +114,11 @@ _SITE, _SHORT = Site(), Site(seconds=30)
 _SUITE = Site(seconds=30, is_suite=True).edited(
     lambda view: replace(view, work=tuple(work for work in view.work if work.chance == 1)), _ALL
 )
-_MANY_FUNCTIONS = Site((_CART,), 120).plus(*(Work(f"step{at}", 100 + at, 2, library=f"run{at}") for at in range(8)))
+_STEPS = (Work(f"step{at}", 100 + at, 2, library=f"run{at}", caller=9) for at in range(20))
+_YOUNG = Site((View(_CART.name, 0.8, tuple(_STEPS)),), 160, stack_ms=FULL_RATE_MS)
+_THINNED, _PARTLY_THINNED = replace(_YOUNG, stack_ms=100), replace(_YOUNG, stack_ms=100, young_seconds=40)
+_OVERDUE = Work("export", 99, 150, chance=0.08, is_overdue=True)
+_STRIP = Work("strip", 14, 10, library="sub", caller=9)
 _SINGLE, _STATELESS = Site((_CART,)), Site(has_states=False)
 _N_PLUS_1, _ERROR = replace(_QUERY, function="row", line=13, queries=20), Work("loan", 91, raises="KeyError")
 _IMPORT = Work("<module>", 2, 900, library="_find_and_load")
@@ -123,7 +131,10 @@ HARMLESS: Releases = {
     "same code, one route": (_SINGLE, _SINGLE),
     "same code, 30 s": (_SHORT, _SHORT),
     "same code, test suite": (_SUITE, _SUITE),
-    "same code, few stacks in the baseline": (replace(_MANY_FUNCTIONS, stack_ms=100), _MANY_FUNCTIONS),
+    "same code, thinned baseline": (_THINNED, _YOUNG),
+    "same code, partly thinned baseline": (_PARTLY_THINNED, _YOUNG),
+    "same code, partly thinned release": (_YOUNG, _PARTLY_THINNED),
+    "same code, baseline thinned except in slow calls": (_THINNED.plus(_OVERDUE), _YOUNG.plus(_OVERDUE)),
     "a machine that is 15 % slower": (_SITE, replace(_SITE, speed=1.15)),
     "a busy host": (_SITE, replace(_SITE, busy=4)),
     "a busy host, no thread states": (_STATELESS, replace(_STATELESS, busy=4)),
@@ -148,10 +159,9 @@ REGRESSIONS: Releases = {
     "a route +200 % CPU, test suite": (_SUITE, _SUITE.times(3)),
     "a new function, +12 % of a route": (_SITE, _SITE.plus(Work("strip", 14, 2.5, library="sub"))),
     "a new function, +2 ms everywhere": (_SITE, _SITE.plus(Work("is_robot", 7, 2, library="match"), routes=_ALL)),
-    "a new function, +25 %, few stacks in the baseline": (
-        replace(_MANY_FUNCTIONS, stack_ms=100),
-        _MANY_FUNCTIONS.plus(Work("strip", 14, 9, library="sub")),
-    ),
+    "a new function, +25 %, thinned baseline": (_THINNED, _YOUNG.plus(_STRIP)),
+    "a new function, +25 %, partly thinned baseline": (_PARTLY_THINNED, _YOUNG.plus(_STRIP)),
+    "a new function, +25 %, partly thinned release": (_YOUNG, _PARTLY_THINNED.plus(_STRIP)),
     "an expensive new route": (_SITE, _with_route(_SITE, 40)),
     "N+1 queries, 30 s": (_SHORT, _SHORT.plus(_N_PLUS_1)),
     "N+1 queries in a fifth of the calls": (_SITE, _SITE.plus(replace(_N_PLUS_1, chance=0.2))),
