@@ -34,6 +34,7 @@ from ingest.insights.releases.analysis.significance import Mask
 from ingest.insights.releases.analysis.thresholds import MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
 from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
+from ingest.insights.releases.stack_weights import StackWeights
 from ingest.profiles.call_types import (
     FAILURES,
     THREAD_STATES,
@@ -137,19 +138,19 @@ class CallComparer:
 
     def function_cpu(self, function: str) -> F64:
         """Return a function's CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
-        return self._by_handler(_with_function(sel, function) for sel in self._selections)
+        totals = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(self._selections):
+            point = replace(_with_function(sel, function), start_ms=sel.end_ms)  # it covers the step that ends at it
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                totals[at, self._column_of(line.labels)] += sum(line.values)
+        return totals
 
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
-        """Return the CPU time that one stack of some handlers stands for, on both sides.
-
-        The profiler takes fewer stacks in a steady service, so a baseline is often coarser than a young release.
-        """
-        is_chosen = self._mask(handlers)
-        stacks = self._stack_counts[:, :-1] @ is_chosen
-        cpu_ns = (side.steps[Measure.CPU][:, is_chosen].sum() for side in self._sides)
+        """Return the CPU time per stack on each side: in ``handlers`` or, without any, outside calls."""
+        columns = set(np.flatnonzero(self._mask(handlers)).tolist()) if handlers else {-1}
         return [
-            max(_MIN_STACK_NS, total_ns / count if count else 0.0)
-            for total_ns, count in zip(cpu_ns, stacks, strict=True)
+            max(_MIN_STACK_NS, side.effective_ns(lambda labels: self._column_of(labels) in columns) if side else 0.0)
+            for side in self._stack_weights
         ]
 
     def function_stacks(self, function: str) -> Sequence[PathValues]:
@@ -193,17 +194,12 @@ class CallComparer:
         return mask
 
     @cached_property
-    def _stack_counts(self) -> F64:
-        samples = replace(self._cpu, sample_type="samples", sample_unit="count")
-        return self._by_handler(replace(sel, profile_type=samples) for sel in self._selections)
-
-    def _by_handler(self, selections: Iterable[Selection]) -> F64:
-        totals = np.zeros((2, len(self._handlers) + 1))
-        for at, sel in enumerate(selections):
-            point = replace(sel, start_ms=sel.end_ms)  # a point covers the step that ends at it
-            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
-                totals[at, self._column_of(line.labels)] += sum(line.values)
-        return totals
+    def _stack_weights(self) -> list[StackWeights | None]:
+        """Only a profiler that counts calls thins its stacks."""
+        return [
+            StackWeights(self._querier, self._log, sel) if counted.source is CallSource.PROFILE else None
+            for sel, counted in zip(self._selections, self._counted, strict=True)
+        ]
 
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():

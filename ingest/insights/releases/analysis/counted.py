@@ -24,18 +24,21 @@ from ingest.insights.releases.analysis.comparison import (
     FunctionCost,
     verdict_of,
 )
+from ingest.insights.releases.analysis.cpu_time import shared_change
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
+    CLEAR_FACTOR,
     EVERYWHERE_FRACTION,
     MAJORITY,
+    MIN_CALLS,
     MIN_CHANGE,
     MIN_COMMON_CHANGE,
     MIN_COVERAGE,
     MIN_HANDLERS,
     MIN_REMAINING_IN_HANDLERS,
 )
-from ingest.profiles.calls import Handler
+from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
@@ -49,6 +52,15 @@ class HandlerCpu(NamedTuple):
     cpu_ns: F64  #: float64[2, H + 1]; the last column is the time outside calls
     calls: F64  #: float64[2, H]
     mean_ns: F64  #: float64[2, H], per call
+
+    def machine_factor(self, excluded: Collection[Handler]) -> float:
+        """Return the factor by which the CPU time of most other handlers changed, or 1 if there are none."""
+        is_reference = (self.calls.min(axis=0) >= MIN_CALLS) & (self.mean_ns.min(axis=0) > 0)
+        is_reference &= [handler not in excluded for handler in self.handlers]
+        if not is_reference.any():
+            return 1.0
+        before, after = self.mean_ns[:, is_reference]
+        return float(np.exp(shared_change(np.log(after / before), self.cpu_ns[0, :-1][is_reference])))
 
 
 class FunctionSource(Protocol):
@@ -64,7 +76,7 @@ class FunctionSource(Protocol):
         """Return the stacks that contain a function."""
 
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
-        """Return the CPU time that one stack stands for, on both sides."""
+        """Return the CPU time that one stack stands for on each side. Without handlers, that outside calls."""
 
     def overhead_ns(self, *handlers: Handler) -> float:
         """Return the change in CPU time per call that the profilers can explain."""
@@ -92,7 +104,7 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
         causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
     if cpu is not None:
         causes = [
-            one for one in causes if np.sign(one.code_points) in cpu_signs or not _has_moved(one, found, cpu, source)
+            cause for cause in causes if _shows_in_handler(cause, calls) or not _has_moved(cause, found, cpu, source)
         ]
     causes = [_with_module(cause, source) if cause.function in IMPORT_FUNCTIONS else cause for cause in causes]
     code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
@@ -117,10 +129,20 @@ def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
     return not (one.is_relocated or is_contradicted)
 
 
+def _shows_in_handler(function: FunctionChange, calls: CallComparison) -> bool:
+    """Return whether the CPU time of a handler that may run a function changed in the same direction."""
+    return any(
+        change.signs.get(Measure.CPU) == np.sign(function.code_points)
+        and (function.cost is None or change.handler in (WHOLE_SERVICE, *function.cost.handlers))
+        for change in calls.changes or ()
+    )
+
+
 def _has_moved(change: FunctionChange, comparison: Comparison, cpu: HandlerCpu, source: FunctionSource) -> bool:
     """Return whether a function only took over other work, or gave its own away. No handler's cost changed with it.
 
-    Unchanged totals alone do not prove that, because a faster machine can hide added work.
+    Unchanged totals alone do not prove that, because a faster machine can hide added work. Other functions
+    must have lost the work, or the rest of the call must have shrunk by more than machines differ.
     """
     sign, cost = np.sign(change.code_points), change.cost
     opposite = [other for other in comparison.findings if other.is_certain and sign * other.code_points < 0]
@@ -132,20 +154,22 @@ def _has_moved(change: FunctionChange, comparison: Comparison, cpu: HandlerCpu, 
     if sum(script.right.total(Measure.CPU) for script in scripts) >= MAJORITY * comparison.right.total:
         means = [(script.left.mean(Measure.CPU), script.right.mean(Measure.CPU)) for script in scripts]
         before_ns, after_ns = np.average(means, axis=0, weights=[script.right.calls for script in scripts])
-        own_ns = abs(change.right_share * after_ns - change.left_share * before_ns)
+        own_before_ns, own_after_ns = change.left_share * before_ns, change.right_share * after_ns
         overhead_ns = source.overhead_ns(*(script.handler for script in scripts))
-        is_unchanged = sign * (after_ns - before_ns) < max(MIN_CHANGE * own_ns, overhead_ns)
-        # One or two runs may be benchmarks that last a fixed time, whatever their work costs.
-        is_total_telling = comparison.handlers is not None and is_unchanged
+        is_unchanged = sign * (after_ns - before_ns) < max(MIN_CHANGE * abs(own_after_ns - own_before_ns), overhead_ns)
     elif cost is not None:
         weights = cpu.calls[1] * [handler in cost.handlers for handler in cpu.handlers]
-        before_ns, after_ns = np.average(cpu.mean_ns, axis=1, weights=weights)
-        own_ns, overhead_ns = abs(cost.right_ns - cost.left_ns), 0.0
-        smaller_rest_ns, larger_rest_ns = sorted((before_ns - cost.left_ns, after_ns - cost.right_ns))
-        is_total_telling = larger_rest_ns > (1 + MIN_COMMON_CHANGE) * smaller_rest_ns
+        machine = cpu.machine_factor(cost.handlers)
+        before_ns, after_ns = np.average(cpu.mean_ns, axis=1, weights=weights) / (1.0, machine)
+        own_before_ns, own_after_ns = cost.left_ns, cost.right_ns / machine
+        overhead_ns, is_unchanged = 0.0, False
     else:
         return False  # background work
-    is_level = sign * (after_ns - before_ns) < max(MAJORITY * own_ns, overhead_ns)
+    smaller_rest_ns, larger_rest_ns = sorted((before_ns - own_before_ns, after_ns - own_after_ns))
+    has_rest_changed = larger_rest_ns > (1 + MIN_COMMON_CHANGE) * smaller_rest_ns
+    # One or two runs, which are not compared, may be benchmarks that last a fixed time, whatever their work costs.
+    is_total_telling = comparison.handlers is not None and (is_unchanged or has_rest_changed)
+    is_level = sign * (after_ns - before_ns) < max(MAJORITY * abs(own_after_ns - own_before_ns), overhead_ns)
     return bool(is_replacement or (is_level and (is_total_telling or offset >= MAJORITY)))
 
 
@@ -156,8 +180,9 @@ def _by_handler(
     the profiler explains the change.
     """
     own_ns, sign = source.function_cpu(one.function), int(np.sign(one.code_points))
-    if 2 * own_ns[:, -1].sum() > own_ns.sum():
-        return one  # background work, on which calls have no bearing
+    if 2 * own_ns[:, -1].sum() > own_ns.sum():  # background work, on which calls have no bearing
+        is_chance = _is_sampling_noise(own_ns.sum(axis=1), cpu.cpu_ns.sum(axis=1), source.stack_ns(), is_trusted=True)
+        return None if is_chance else one
     parts = np.divide(own_ns, cpu.cpu_ns, out=np.zeros_like(own_ns), where=cpu.cpu_ns > 0)[:, :-1]
     is_run = (cpu.mean_ns.min(axis=0) > 0) & (parts.max(axis=0) > 0)
     weights = (cpu.cpu_ns / cpu.cpu_ns.sum(axis=1, keepdims=True)).max(axis=0)[:-1]
@@ -179,15 +204,25 @@ def _by_handler(
     if sign * (after - before) <= 0 or (is_small and sign * handlers_added_ns <= 0):
         return None
     handlers = tuple(compress(cpu.handlers, is_run))
-    # The test over time takes a function that a few stacks have all missed for one that was steadily absent.
-    stacks = np.array([side[:, :-1] @ is_run for side in (own_ns, cpu.cpu_ns)]) / source.stack_ns(*handlers)
-    left, right = (Observed.of_hits([hits], trials) for hits, trials in stacks.T)
-    is_chance = sign not in cpu_signs and not significant_signs(left, right, 0.0)[0]
+    function_ns, handlers_ns = (times[:, :-1] @ is_run for times in (own_ns, cpu.cpu_ns))
+    is_chance = _is_sampling_noise(function_ns, handlers_ns, source.stack_ns(*handlers), is_trusted=sign in cpu_signs)
     if is_chance or abs(after - before) <= source.overhead_ns(*handlers):
         return None
     is_everywhere = is_run.sum() >= MIN_HANDLERS and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
     was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
     return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))
+
+
+def _is_sampling_noise(own_ns: F64, total_ns: F64, stack_ns: Sequence[float], *, is_trusted: bool) -> bool:
+    """Return whether too few stacks were taken to show that a function's share differs between the two sides.
+
+    The test over time takes a function that a few stacks have all missed for one that was steadily absent. Even if its
+    result ``is_trusted``, it assumes that both sides are sampled alike.
+    """
+    if is_trusted and max(stack_ns) < CLEAR_FACTOR * min(stack_ns):
+        return False
+    left, right = (Observed.of_hits([hits], trials) for hits, trials in (np.array([own_ns, total_ns]) / stack_ns).T)
+    return not significant_signs(left, right, 0.0)[0]
 
 
 def _with_module(change: FunctionChange, source: FunctionSource) -> FunctionChange:

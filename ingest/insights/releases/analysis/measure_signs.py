@@ -17,6 +17,7 @@ from ingest.insights.releases.analysis.significance import Mask, Observed, signi
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
     MAJORITY,
+    MAX_MACHINE_FACTOR,
     MIN_CALLS,
     MIN_CHANGE,
     MIN_DELAY_NS,
@@ -76,24 +77,34 @@ def mean_signs(left: CallSide, right: CallSide, measure: Measure, is_replayed: M
     return significant_signs(was, now, least, is_exact=is_exact)
 
 
-def duration_signs(left: CallSide, right: CallSide, is_replayed: Mask) -> I64:
-    """Return 1 for each handler whose mean, median or 95th percentile grew, -1 if it shrank, and otherwise 0."""
+def duration_signs(left: CallSide, right: CallSide, is_replayed: Mask, has_cpu_change: Mask) -> I64:
+    """Return 1 for each handler whose mean, median or 95th percentile grew, -1 if it shrank, and otherwise 0.
+
+    Outside ``has_cpu_change``, a change in CPU time is put down to the machine. It shifts all calls, and so would make
+    a quantile significant, after which a few long waits would get the blame.
+    """
+    before, after = left.mean(Measure.CPU), right.mean(Measure.CPU)
+    machine_ns = (np.clip(after, before / MAX_MACHINE_FACTOR, before * MAX_MACHINE_FACTOR) - before) * ~has_cpu_change
     signs = mean_signs(left, right, Measure.DURATION, is_replayed)
     for q, factor in ((0.5, 1 + MIN_CHANGE), (0.95, CLEAR_FACTOR)):
-        signs = np.where(signs, signs, quantile_signs(left, right, q, factor))
+        signs = np.where(signs, signs, quantile_signs(left, right, q, factor, machine_ns))
     return signs
 
 
-def quantile_signs(left: CallSide, right: CallSide, q: float, least_factor: float) -> I64:
+def quantile_signs(
+    left: CallSide, right: CallSide, q: float, least_factor: float, machine_ns: F64 | float = 0.0
+) -> I64:
     """Test a quantile of the durations, by counting the calls that are longer than a value between the two sides'.
 
     This needs many calls, but not many steps, and a few outliers do not affect it. The mean must agree.
+    A shift by ``machine_ns`` does not count towards the smallest difference.
     """
     before, after = (
         np.array([histogram.quantile(q) or 0.0 for histogram in side.histograms]) for side in (left, right)
     )
     smaller, larger = np.sort([before, after], axis=0)
-    is_large = (smaller > 0) & (larger >= np.maximum(smaller + MIN_DURATION_NS, least_factor * smaller))
+    least_ns = MIN_DURATION_NS + np.maximum(0.0, np.sign(after - before) * machine_ns)
+    is_large = (smaller > 0) & (larger >= np.maximum(smaller + least_ns, least_factor * smaller))
 
     def observed(side: CallSide) -> Observed:
         slow_calls = list(map(DurationHistogram.calls_above, side.histograms, np.sqrt(before * after)))

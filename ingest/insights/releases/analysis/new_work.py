@@ -6,7 +6,7 @@ The speed of a machine does not change a function's share of its handler, so few
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +23,11 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_NEW_WORK_FRACTION,
     MIN_STEPS,
 )
+from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.call_sites import MODULE, NO_SITE
+
+#: Returns the CPU time that one stack of a handler stands for, on both sides. The first call costs several queries.
+WeightReader = Callable[[Handler], Sequence[float]]
 
 
 class WorkSpread(NamedTuple):
@@ -44,22 +48,26 @@ class WorkSpread(NamedTuple):
         return bool(significant_signs(absent, present, 0.0)[0])
 
 
-def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack_ns: Sequence[float]) -> Cause | None:
-    """Return the line whose function takes a much larger share of a handler, unless the work only moved there.
-
-    ``stack_ns`` is the CPU time that one sampled stack stands for on each side.
-    """
+def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack_ns: WeightReader) -> Cause | None:
+    """Return the line whose function takes a much larger share of a handler, unless the work only moved there."""
     sides = _by_function(before), _by_function(after)
     functions = sorted({*sides[0], *sides[1]})
     was, now = (np.array([side[function] for function in functions]) for side in sides)
+    changes_ns = (now - was) * [function != NO_SITE.function for function in functions]
+    is_large = changes_ns > MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU)
+    is_large &= now * was.sum() >= MAX_UNEVEN_FACTOR * was * now.sum()
+    if not is_large.any():
+        return None
     left, right = (
         Observed.of_hits(cpu_ns * summary.calls / weight, cpu_ns.sum() * summary.calls / weight)
-        for cpu_ns, summary, weight in zip((was, now), (change.left, change.right), stack_ns, strict=True)
+        for cpu_ns, summary, weight in zip(
+            (was, now), (change.left, change.right), stack_ns(change.handler), strict=True
+        )
     )
-    has_grown = significant_signs(left, right, (MAX_UNEVEN_FACTOR - 1) * left.steps.overall) > 0
-    changes_ns = (now - was) * [function != NO_SITE.function for function in functions]
-    if (added_ns := (changes_ns * has_grown).max(initial=0.0)) <= MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU):
+    has_grown = significant_signs(left, right, np.where(is_large, 0.0, np.inf)) > 0
+    if not has_grown.any():
         return None
+    added_ns = changes_ns[has_grown].max()
     handler_added_ns = change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)
     if not -changes_ns.min() <= MAJORITY * added_ns <= handler_added_ns:
         return None

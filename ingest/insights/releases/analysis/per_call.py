@@ -141,7 +141,7 @@ def _changes(
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
-    durations = duration_signs(left, right, is_replayed) * has_latency
+    durations = duration_signs(left, right, is_replayed, (cpu | common_cpu) != 0) * has_latency
 
     def signs_of(measure: Measure) -> I64:
         match MEASURE_TABLE[measure].kind:

@@ -2,7 +2,7 @@
 
 A *fraction* is relative to the smaller of two values unless stated otherwise, a *share* is a fraction of a whole
 profile, and a *factor* is a ratio of two values. Change a threshold only with error rates from before and after:
-``make bench ARGS="releases simulated"`` for calls, and ``ARGS=compare`` for functions.
+``make bench ARGS="releases simulated tuning"`` for calls, and ``ARGS=compare`` for functions.
 """
 
 from __future__ import annotations
@@ -93,7 +93,8 @@ MIN_HANDLERS: Final = 3
 #: Handlers with at least this share of the CPU time have equal weight. Smaller handlers are noisier and weigh less.
 FULL_VOTE_SHARE: Final = 0.05
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
-COMMON_QUANTILES: Final = (0.4, 0.6)
+#: They are close, so that only a tie leaves a choice: any further bias towards 0 blames a handler for the machine.
+COMMON_QUANTILES: Final = (0.45, 0.55)
 #: The weighted quantile that represents the handlers that changed least. The minimum itself is too noisy.
 LOW_CHANGE_QUANTILE: Final = 0.1
 #: The changes of handlers differ by this much through noise alone, as a difference of logarithms.

@@ -16,7 +16,7 @@ from ingest.insights.releases.analysis.code_lines import (
     without_imports,
 )
 from ingest.insights.releases.analysis.destinations import slower_destination
-from ingest.insights.releases.analysis.new_work import WorkSpread, new_work
+from ingest.insights.releases.analysis.new_work import WeightReader, WorkSpread, new_work
 from ingest.insights.releases.analysis.per_call import Proposal
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
@@ -33,8 +33,6 @@ from ingest.profiles.stacks.thread_states import StateTimes
 StackReader = Callable[[Handler, Measure], Sequence[PathValues]]
 #: The same for its thread states per call.
 StateReader = Callable[[Handler], Sequence[StateTimes]]
-#: The same for the CPU time that one of its stacks stands for.
-WeightReader = Callable[[Handler], Sequence[float]]
 
 #: Maximum number of handlers whose stacks are read to confirm a duration, and to find causes.
 _MAX_TRACED: Final = 10
@@ -54,7 +52,7 @@ def with_new_work(
     changes = {one.handler: one for one in proposal.comparison.changes or ()}
     for one in proposal.suspects:
         before, after = read(one.handler, Measure.CPU)
-        cause = new_work(one, before, after, stack_ns(one.handler))
+        cause = new_work(one, before, after, stack_ns)
         if cause is not None and spread(one.handler, cause.site.function).is_general:
             sizes = {**changes.get(one.handler, one).sizes, **one.sizes}
             changes[one.handler] = replace(one, sizes=sizes, causes={Measure.CPU: cause})

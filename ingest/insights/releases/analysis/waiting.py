@@ -10,6 +10,7 @@ In both cases, a wait must grow by more than the host has slowed down, because i
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Container
 from typing import NamedTuple
 
 from ingest.insights.calls.measures import Measure
@@ -19,6 +20,7 @@ from ingest.insights.releases.analysis.thresholds import (
     BLOCKING_FACTOR,
     CLEAR_FACTOR,
     HOT_BLOCKING_FACTOR,
+    MAJORITY,
     MAX_BLOCKING_FUNCTIONS,
     MAX_HOST_FACTOR,
     MAX_UNEVEN_FACTOR,
@@ -96,7 +98,7 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
     ``host_factor`` is the factor by which other handlers got slower. The values are empty if there are no stacks.
     """
     added_ns, host_factor = long.wait_ns - short.wait_ns, max(1.0, host_factor)
-    if added_ns <= 0:
+    if added_ns < MAJORITY * MIN_DURATION_NS:
         return None
     if not long.wall:
         least_ns = max(
@@ -107,7 +109,10 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
     is_measured = short.has_states and long.has_states
     before, after = (short.blocked, long.blocked) if is_measured else (short.wall, _inferred_blocking(long))
     grown = _grown_functions(before, after)
-    was, now = (sum(ns for path, ns in side.items() if _functions(path) in grown) for side in (before, after))
+    was, now = _time_in(grown, before), _time_in(grown, after)
+    if not is_measured:  # `after` lacks the lines on which these functions compute
+        computing = {path: ns for path, ns in long.cpu.items() if path._replace(is_collection=False) not in after}
+        was -= min(was, _time_in(grown, short.cpu), _time_in(grown, computing))
     is_material = 2 * (now - was) >= added_ns
     if is_measured:
         host_factor = max(host_factor, _queueing_factor(short, long))
@@ -159,6 +164,10 @@ def _grown_functions(before: PathValues, after: PathValues) -> list[tuple[str, s
     growth = {pair: ns - was[pair] for pair, ns in _by_functions(after).items()}
     grown = [pair for pair in growth if growth[pair] > (0 if pair[0] != NO_SITE.function else MIN_DELAY_NS)]
     return sorted(grown, key=growth.__getitem__)[-MAX_BLOCKING_FUNCTIONS:]
+
+
+def _time_in(pairs: Container[tuple[str, str]], values: PathValues) -> float:
+    return sum(ns for path, ns in values.items() if _functions(path) in pairs)
 
 
 def _functions(path: CodePath) -> tuple[str, str]:

@@ -60,8 +60,9 @@ def test_noise_and_single_slow_runs_pass(head: Sequence[float]) -> None:
     assert (result["verdict"], GATE.exceeded(result)) == ("equal", [])
 
 
-def test_a_script_that_waits_much_longer_fails() -> None:
-    assert GATE.exceeded(compared(runs("1", (1, 1, 1), 2), runs("2", (1, 1, 1), 20)))
+@pytest.mark.parametrize(("before_s", "after_s"), [(2, 20), (0.4, 4)])
+def test_a_script_that_waits_much_longer_fails(before_s: float, after_s: float) -> None:
+    assert GATE.exceeded(compared(runs("1", (1, 1, 1), before_s), runs("2", (1, 1, 1), after_s)))
 
 
 def test_two_runs_give_seconds_per_run_but_no_verdict() -> None:
@@ -179,3 +180,10 @@ def test_a_new_function_counts_only_if_it_adds_work(count: int, moved: float, ad
     base = {"parse": 4, "check": 5, "write": 3, "log": 2}
     head = base | {"check": 5 - moved, "resolve": moved + added}
     assert bool(GATE.exceeded(compared(computing("1", base, count), computing("2", head, count)))) is bool(added)
+
+
+@pytest.mark.parametrize("machine", [0.85, 1.2])
+def test_work_that_moved_in_a_script_passes_on_another_machine(machine: float) -> None:
+    base = {"parse": 4.0, "check": 4.0, "write": 2.0}
+    head = {name: machine * seconds for name, seconds in (base | {"parse": 2, "check": 2, "resolve": 4}).items()}
+    assert not GATE.exceeded(compared(computing("1", base, 3), computing("2", head, 3)))

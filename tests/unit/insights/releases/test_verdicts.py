@@ -233,6 +233,15 @@ def test_a_small_growth_of_a_function_counts_only_if_its_routes_grew(price_ms: f
     assert bool(LIMIT.exceeded(verdict(released(site(price_ms, 36), site(60, 30))))) is fails
 
 
+@pytest.mark.parametrize(("machine", "other_route"), [(0.8, 1), (1.26, 1), (1, 1.5)])
+def test_work_that_moved_is_no_cause_whatever_else_changed(machine: float, other_route: float) -> None:
+    moved = replace(WIDE[0], work=(Work("a", 10, 12), Work("a", 10, 8, library="encode")))
+    after = on_machine([moved, *on_machine(WIDE[1:2], other_route), *WIDE[2:]], machine)
+    result = verdict(released(after, WIDE))
+    assert "encode" not in result["sentence"]
+    assert bool(LIMIT.exceeded(result)) is (other_route > 1)
+
+
 def test_an_evenly_slower_machine_does_not_hide_a_slower_route() -> None:
     site = [replace(one, per_second=3) for one in WIDE[:3]]
     found = verdict(released(on_machine([*on_machine(site[:1], 1.16), *site[1:]], 1.1), site))
