@@ -62,7 +62,8 @@ def run(arguments: Sequence[str]) -> NoReturn:
         if not _variable("PHLARE_AGENT_PACKAGES") and (package := application_package(command)).isidentifier():
             settings["PHLARE_AGENT_PACKAGES"] = package
         run_options = {"service": service, "output": output, "is_wrapper": unwrap(command) != command}
-        address = _start_profiling(settings, run_options | {"ends_container": ends_container})
+        tenant = settings.get("PHLARE_AGENT_TENANT", "")
+        address = _start_profiling(settings, run_options | {"ends_container": ends_container, "tenant": tenant})
         if init is not None and address:
             with suppress(OSError):
                 init.connect(f"\0{address}")

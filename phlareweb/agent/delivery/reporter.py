@@ -43,6 +43,7 @@ class RunOptions:
     output: str  #: the absolute path given with ``-o``, or empty
     is_wrapper: bool  #: the command, such as ``uv run``, runs one program and exits with it
     ends_container: bool = False  #: the command is process 1, or the child of a process 1 that exits with it
+    tenant: str = ""
 
 
 def say(*lines: str) -> None:
@@ -182,4 +183,5 @@ class RunReporter(Reporter):
         return lines
 
     def _service_link(self, **time_range: int) -> str:
-        return f"{self._url}/service?{urlencode({'service': self.options.service, **time_range})}"
+        tenant = {"tenant": self.options.tenant} if self.options.tenant else {}
+        return f"{self._url}/service?{urlencode({'service': self.options.service, **tenant, **time_range})}"
