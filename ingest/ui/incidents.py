@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -19,10 +20,11 @@ from ingest.insights.incidents.symptoms import SymptomKind
 from ingest.insights.incidents.tracking import Incident
 from ingest.insights.incidents.wording import cause, duration, effects, headline, plain, symptom_path
 from ingest.profiles.reasons import Rejection
+from ingest.querier.types import UnavailableError
 from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.tenancy import with_tenant
-from ingest.wiring.incidents import get_history, get_incident, get_silences
+from ingest.wiring.incidents import get_history, get_incident, get_ongoing, get_silences
 
 #: The badges that differ from the name of the kind.
 _BADGES: Final = {SymptomKind.SLOW: "slower", SymptomKind.DYING: "died"}
@@ -46,6 +48,26 @@ def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
         listed, is_truncated = get_history(tenant, query["from"], query["until"])
     may_silence = caller_of(request).may(tenant, Scope.ADMIN)
     return {"incidents": incident_cards(tenant, listed, {}, may_silence), "is_truncated": is_truncated}
+
+
+def incident_notices(page: FleetPage, service: str) -> list[dict[str, Any]]:
+    """Return the ongoing incidents that a service causes or suffers from, if its page shows the present."""
+    ongoing: Sequence[Incident] = ()
+    if len(page.tenants) == 1 and page.given.get("until", "now") == "now":
+        with suppress(UnavailableError):
+            ongoing = get_ongoing(page.tenants[0])
+    return [
+        {
+            "headline": plain(headline(incident)),
+            "since": as_datetime(incident.since_ms),
+            "cause": plain(cause(incident.culprit)),
+            "effects": plain(effects(incident)),
+            "is_severe": incident.is_severe,
+            "address": page.link("/incidents", {"id": incident.id}),
+        }
+        for incident in ongoing
+        if any(symptom.service == service and not symptom.is_over for symptom in incident.symptoms)
+    ]
 
 
 def incident_cards(

@@ -29,6 +29,7 @@ from ingest.ui.dependencies import dependencies_tab
 from ingest.ui.endpoint_table import endpoint_rows, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
+from ingest.ui.incidents import incident_notices
 from ingest.ui.line_table import LineTable
 from ingest.ui.memory_extremes import limit_panel, peak_panel
 from ingest.ui.process_state import deaths_tab, recent_deaths, running_panel, stall_notice, worker_panel
@@ -99,6 +100,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
         "charts": [*charts, *workers.get("charts", ())],
         "workers": workers.get("figures"),
         "running": running,
+        "incidents": incident_notices(scope.page, scope.service.name),
         "stalls": stall_notice(scope),
         "deaths": recent_deaths(scope),
         "is_script": is_script,

@@ -98,6 +98,7 @@ def test_a_pasted_url_gets_one_message_that_leads_to_the_line(page, cluster):
 def test_a_destination_leads_to_its_service_and_can_be_named(page, cluster):
     page.goto("/")
     page.get_by_role("link", name="gateway", exact=True).click()
+    expect(page.locator(".ongoing")).to_contain_text(CASCADE.lines[0])
     page.get_by_role("link", name="GET /checkout").first.click()
     open_row(page).get_by_role("link", name="orders").click()
     page.get_by_role("link", name="Dependencies").click()

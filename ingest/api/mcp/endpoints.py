@@ -55,8 +55,9 @@ def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
     if len(caller.tenants) > 1:
         raise ToolError("Findings are listed for one tenant at a time.")
     if args.since:
-        history = history_document(caller.tenants[0], *range_ms(args.since, "now", caller.now_ns))
-        return _text(caller.link("incidents"), history_lines(history, args.service))
+        start_ms, end_ms = range_ms(args.since, "now", caller.now_ns)
+        history = history_document(caller.tenants[0], start_ms, end_ms)
+        return _text(caller.link("incidents", from_=start_ms), history_lines(history, args.service))
     return _text(caller.link("overview"), finding_lines(findings_document(caller.tenants[0], ""), args.service))
 
 

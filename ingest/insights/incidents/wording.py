@@ -117,6 +117,11 @@ def summary(incident: Incident) -> Iterator[Piece]:
         is_same_handler = culprit.handler and (symptom.service, symptom.handler) == (culprit.service, culprit.handler)
         if is_same_handler and not symptom.is_over:
             yield from (_words(" "), *_figures(symptom), _words("."))
+    if not culprit.waits_for_pool and any(
+        symptom.waits_for_pool and symptom.service == culprit.service and not symptom.is_over
+        for symptom in incident.symptoms
+    ):
+        yield _words(" Other calls wait for a database connection.")
     if others := list(effects(incident)):
         yield from (_words(" "), *others)
 
