@@ -108,5 +108,5 @@ def _symptom(incident: Incident, symptom: Symptom) -> dict[str, Any]:
         "cause": plain(cause(symptom)),
         "finding": symptom.finding,
         "path": symptom_path(incident, symptom),
-        "is_over": symptom.is_over,
+        "is_over": symptom.is_over or bool(incident.quiet_ms),
     }

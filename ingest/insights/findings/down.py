@@ -140,6 +140,9 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
     if outage.crashes:
         last = outage.crashes[-1]
         change, cause = counted(len(outage.crashes), "death"), _cause(reader, sel, last)
+        release, *others = {label_value(crash.process, "release") for crash in outage.crashes}
+        if release and not others:
+            change += f" in release {release}"
         text = f"{service} {'is down' if is_down else 'keeps crashing'}: {change} since {since}. The last: {cause}."
         path = service_page(service, since_ms - MS_PER_HOUR // 2, tab="runs" if last.is_run else "deaths")
     elif outage.kind is OutageKind.VANISHED:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -91,6 +91,7 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
     # A victim may stay listed after its incident has closed, if it has too few calls to prove its recovery.
     settled = {(symptom.key, symptom.last_ms) for incident in closed for symptom in incident.symptoms}
     symptoms = [symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled]
+    recovering = {key: incident for incident in unclosed for key in _recovering_victims(incident, symptoms)}
     opened = []
     for group in group_symptoms(_continued(symptom, previous.get(symptom.key)) for symptom in symptoms):
         matches = [incident for incident in unclosed if _is_continued_by(incident, group)]
@@ -98,7 +99,8 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
             opened.append(incident := _opened(group, closed, now_ms))
             matches, members[incident.id] = [incident], []
         for symptom in group:
-            members[announced.get(symptom.key, matches[0]).id].append(symptom)
+            owner = matches[0] if symptom is group[0] else recovering.get(symptom.key, matches[0])
+            members[announced.get(symptom.key, owner).id].append(symptom)
     current = {symptom.key for group in members.values() for symptom in group}
     remaining = (
         incident
@@ -134,6 +136,16 @@ def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
         episode_ms=symptom.episode_ms if has_returned else previous.episode_ms,
         episodes=previous.episodes + has_returned,
     )
+
+
+def _recovering_victims(incident: Incident, symptoms: Sequence[Symptom]) -> Iterator[str]:
+    """Yield the keys of the victims whose callee has just recovered. Its other trouble must not inherit them."""
+    last_ms = {symptom.key: symptom.last_ms for symptom in symptoms}
+    recovered = [symptom for symptom in incident.symptoms if symptom.key not in last_ms]
+    for victim in incident.symptoms[1:]:
+        ends_ms = (cause.last_ms + CULPRIT_WAIT_MS for cause in recovered if cause.service == victim.callee)
+        if not victim.is_over and victim.key in last_ms and last_ms[victim.key] < max(ends_ms, default=0):
+            yield victim.key
 
 
 def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:

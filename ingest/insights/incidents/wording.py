@@ -147,9 +147,9 @@ def as_alert(incident: Incident) -> Alert:
 
 def symptom_path(incident: Incident, symptom: Symptom) -> str:
     """Return the URL path of a symptom's page. Once it is over, the range and the baseline are fixed."""
-    evidence = symptom.evidence
+    evidence, is_over = symptom.evidence, symptom.is_over or bool(incident.quiet_ms)
     if evidence is None or symptom.path:
-        return symptom.path + (f"&until={symptom.last_ms + MS_PER_MINUTE}" if symptom.is_over else "")
+        return symptom.path + (f"&until={symptom.last_ms + MS_PER_MINUTE}" if is_over else "")
     # After a relapse, a symptom is older than its incident.
     since_ms = symptom.since_ms if symptom.since_ms >= incident.since_ms - ONSET_MS else incident.since_ms
     start_ms, end_ms = evidence.baseline_ms
@@ -159,7 +159,7 @@ def symptom_path(incident: Incident, symptom: Symptom) -> str:
     if evidence.release:
         compared = {"release": evidence.release}
         since_ms -= MS_PER_HOUR
-    if symptom.is_over:
+    if is_over:
         compared["until"] = str(symptom.last_ms)
     if symptom.handler is None:
         return service_page(symptom.service, since_ms, **compared)

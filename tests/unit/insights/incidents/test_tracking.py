@@ -11,7 +11,7 @@ from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.insights.findings.findings import Finding, FindingKind
 from ingest.insights.incidents.tracking import Incident, track
-from ingest.insights.incidents.wording import as_alert, headline, plain
+from ingest.insights.incidents.wording import as_alert, headline, plain, symptom_path
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
 
 
@@ -53,6 +53,16 @@ def test_a_burst_sends_nothing_however_long_its_finding_lingers() -> None:
 def test_victims_that_come_first_and_recover_last_cause_no_messages_of_their_own() -> None:
     sent = messages(lambda minute: cascade(minute)[: 3 if 3 <= minute < 10 else 2], 12)
     assert sent == [(5, "inventory is slow"), (19, "inventory was slow")]
+
+
+def test_a_victim_that_stays_listed_is_not_blamed_on_other_trouble_and_gets_a_lasting_link() -> None:
+    def findings(minute: int) -> list[Finding]:
+        return [rise("inventory", "/lock", minute, after=9e9), *cascade(min(minute, 10))[: 3 if minute <= 10 else 2]]
+
+    sent = notifications((at(minute), findings(minute)) for minute in range(30))
+    price, lock = (incident for _, incident in sent if incident.closed_ms)
+    assert (price.services, lock.services) == (["inventory", "gateway"], ["inventory"])
+    assert all(f"until={at(10)}" in symptom_path(price, symptom) for symptom in price.symptoms)
 
 
 def test_down_notifies_at_once_and_its_deaths_do_not_prolong_it() -> None:
