@@ -8,7 +8,7 @@ from tests.support.drill.recording import load
 from tests.support.drill.replay import replay
 from tests.support.drill.scenarios import FAULT_SECONDS, SCENARIOS, TENANTS, violations
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize("tenant", TENANTS)
