@@ -80,7 +80,7 @@ addEventListener('pageshow', () => {
   for (const option of document.querySelectorAll('main option')) option.selected = option.defaultSelected;
 });
 if (location.hash) $(location.hash.slice(1))?.focus();
-if (isHome || (until === 'now' && ['service', 'endpoint'].includes(document.body.dataset.page))) {
+if (isHome || (until === 'now' && ['service', 'endpoint', 'incidents'].includes(document.body.dataset.page))) {
   setInterval(refresh, REFRESH_MS);
   document.addEventListener('visibilitychange', refresh);
 }

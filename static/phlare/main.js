@@ -10,6 +10,7 @@ const PAGES = {
   upload: () => import('./upload.js'),
   service: () => import('./fleet.js'),
   endpoint: () => import('./fleet.js'),
+  incidents: () => import('./fleet.js'),
   libraries: () => import('./fleet.js'),
   inbox: () => import('./inbox.js'),
   start: () => import('./start.js'),

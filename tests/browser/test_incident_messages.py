@@ -95,10 +95,20 @@ def test_a_pasted_url_gets_one_message_that_leads_to_the_line(page, cluster):
     check_layout(page, "cascade-silenced")
 
 
+def test_the_history_has_a_range_picker(page, cluster):
+    page.goto("/")
+    page.get_by_role("link", name="Incidents", exact=True).click()
+    page.get_by_role("button", name="Last 24 hours").click()
+    page.get_by_role("button", name="Last 7 days").click()
+    page.wait_for_url("**/incidents?*from=now-7d*")
+    expect(page.locator(".incident")).to_have_count(1)
+
+
 def test_a_destination_leads_to_its_service_and_can_be_named(page, cluster):
     page.goto("/")
     page.get_by_role("link", name="gateway", exact=True).click()
     expect(page.locator(".ongoing")).to_contain_text(CASCADE.lines[0])
+    check_layout(page, "cascade-service")
     page.get_by_role("link", name="GET /checkout").first.click()
     open_row(page).get_by_role("link", name="orders").click()
     page.get_by_role("link", name="Dependencies").click()

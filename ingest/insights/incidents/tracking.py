@@ -181,7 +181,7 @@ def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
     past = [replace(symptom, is_over=True) for symptom in incident.symptoms if symptom.key not in keys]
     symptoms = [*current, *past[:_MAX_PAST_SYMPTOMS]]
     leader = next((group[0] for group in group_symptoms(current) if culprit.key in {own.key for own in group}), culprit)
-    symptoms.sort(key=lambda symptom: symptom.key != leader.key)
+    symptoms.sort(key=lambda symptom: (symptom.key != leader.key, symptom.service != leader.service))
     since_ms = incident.since_ms
     if leader.key != culprit.key and not incident.fired_ms:
         since_ms = min(since_ms, leader.episode_ms)
