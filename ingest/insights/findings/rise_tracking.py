@@ -225,6 +225,8 @@ class RiseTracker:
         """A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour."""
         if not len(history) or recent.calls.sum() < 2 * MAX_INDEPENDENT_CALLS:
             return None
+        if self.now_ms - recent.period[0] < RELAPSE_MS:  # after a pause, all recent calls may be one burst
+            return None
         # The medians must have risen too, because a burst can multiply the mean of an hour.
         usual, half = median(history.means), len(recent) // 2
         if median(recent.means) < size.above(usual) or median(recent.means[half:]) < MIN_RUN_RISE.factor * usual:

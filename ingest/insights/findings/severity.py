@@ -71,6 +71,8 @@ class Severity:
         if not is_significant or self._confirmed_ms <= MS_PER_MINUTE:
             return False
         start_ms, end_ms = self.uploads.period
+        if self.measure is Measure.FAILURES:  # the first few calls of an outage may have succeeded
+            start_ms -= MIN_BAD_CALLS * self.uploads.interval_ms
         if end_ms - start_ms >= BORDERLINE_MS:
             return self._reaches_limit(self._tolerance)
         # One long wait causes the next ones, so a healthy queue has bad minutes.
@@ -98,6 +100,8 @@ class Severity:
     @property
     def _tolerance(self) -> float:
         """In standard errors. A rare handler gets none, because any burst among its few calls would be borderline."""
+        if self.measure is Measure.QUEUE_TIME:  # waits are not independent
+            return 0
         return STANDARD_ERRORS if self.uploads.calls[self._is_within(BURST_MS)].sum() > 2 * MIN_BAD_CALLS else 0
 
     def _is_within(self, last_ms: int) -> Mask:

@@ -38,6 +38,7 @@ def listed(series, first_minute=0, every=1):
         pytest.param([60] * 10 + [100] * 80, None, id="a dip at the start"),
         pytest.param([100] * 30 + [40] * 20 + [100] * 15, None, id="a dip in the middle"),
         pytest.param([100] * 60 + [500] * 4, None, id="a burst"),
+        pytest.param([100] * 600 + [0] * 300 + [500] * 3, None, id="a burst after a night"),
         pytest.param([100] * 60 + [9000], None, id="one severe minute"),
         pytest.param([2] * 60 + [15] * 20, None, id="a few milliseconds"),
     ],
