@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import CallReader
@@ -13,11 +15,13 @@ from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection
 
+_CRASHED_BASELINE: Final = "The baseline crashed and served no call. Compare with an earlier release."
+
 
 def with_crashes(
     querier: Querier, calls: CallReader, log: QueryLog, comparison: Comparison, left: Selection, right: Selection
 ) -> Comparison:
-    """Replace the verdict if the right side crashed and completed no call. Raises UnavailableError."""
+    """Replace the verdict if a side crashed and completed no call. Raises UnavailableError."""
     if any(change.signs.get(Measure.FAILURES) == 1 for change in comparison.handlers or ()):
         return comparison  # the failing routes say more
 
@@ -25,8 +29,18 @@ def with_crashes(
         summaries = log.value(calls.summaries(sel, [Measure.FAILURES], by_handler=True))
         return {group.kind for (group, _), total in summaries.items() if total.calls > total.total(Measure.FAILURES)}
 
+    def has_served(sel: Selection) -> bool:
+        return bool(successful_kinds(sel) - {CallKind.RUN})
+
+    reader, sizes = ProcessStateReader(querier, log.value), (comparison.left, comparison.right)
+    rests_on_shares = comparison.handlers is None and any(finding.is_certain for finding in comparison.findings)
     try:
-        if (crashes := _read_crashes(ProcessStateReader(querier, log.value), right)) is None:
+        # Beside the profile of a start-up, all code that serves calls looks new.
+        if rests_on_shares and _read_crashes(reader, left) and not has_served(left) and has_served(right):
+            return Comparison(
+                *sizes, ComparisonVerdict.UNSURE, why_unsure=_CRASHED_BASELINE, upgrades=comparison.upgrades
+            )
+        if (crashes := _read_crashes(reader, right)) is None:
             return comparison
         before, after = map(successful_kinds, (left, right))
     except QueryRejectedError:  # the rest of the comparison is valid
@@ -36,7 +50,6 @@ def with_crashes(
     # A program that never counts calls has worked if it has enough profiles for a verdict.
     if after or (not before and comparison.verdict is not ComparisonVerdict.UNSURE):
         return comparison
-    sizes = comparison.left, comparison.right
     return Comparison(*sizes, ComparisonVerdict.SLOWER, crashes=crashes, upgrades=comparison.upgrades)
 
 

@@ -168,6 +168,16 @@ def test_a_release_that_serves_after_its_crashes_is_compared() -> None:
     assert compared(serving("1", 31, "", hung=0), head)["verdict"] == "equal"
 
 
+def test_the_repair_of_a_release_that_only_crashed_is_not_slower() -> None:
+    base, head = crashing("1"), release("2")
+    head.serve(-700, -600, steady(-700, -600))
+    for at in range(-900, -800, 10):
+        base.send(CPU_TIME, at, (SERVER, ("load_app", "/app/shop.py", 1)), 1e9)
+    result = compared(base, head)
+    assert result["why_unsure"].startswith("The baseline crashed")
+    assert not GATE.exceeded(result)
+
+
 def test_a_script_whose_only_run_crashed_fails() -> None:
     result = compared(runs("1", [1, 1]), release("2").run(-900, 1, 0.5, "KeyError"))
     assert GATE.exceeded(result) == [{"count": 1, "cause": "KeyError", "position": "job.py:7"}]
