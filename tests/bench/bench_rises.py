@@ -1,6 +1,6 @@
 """The scoreboard of rises: detection rates, delays and false findings. It is a part of ``make bench ARGS=findings``.
 
-``make bench ARGS="rises --seed 1"`` runs it alone, with the seed on which thresholds are tuned. Published figures come
+``make bench ARGS="rises --seed 1"`` runs it alone, with a seed on which thresholds are tuned. Published figures come
 from the default seed. Delays count from the start of an incident, with the uploads and the schedule of the checks.
 """
 
@@ -60,7 +60,7 @@ def print_quiet_weeks(seed: int, weeks: int, is_exhaustive: bool) -> None:
 def main(arguments: Sequence[str] | None = None) -> None:
     """Print all figures."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=2)
+    parser.add_argument("--seed", type=int, default=3)
     parser.add_argument("--trials", type=int, default=sized(100, 1), help="per incident; 0 skips them")
     parser.add_argument("--only", default="", help="a regular expression for the names of the incidents")
     parser.add_argument("--weeks", type=int, default=sized(20, 1), help="uneventful ones; 0 skips them")
