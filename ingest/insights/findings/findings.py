@@ -17,6 +17,9 @@ from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
 
+#: The cause of a slowdown on an overloaded or throttled host, where every line that computes takes longer.
+CORE_WAIT = "waiting for a core"
+
 
 class FindingKind(StrEnum):
     """The kinds of finding, most severe first."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache, partial
 
 from msgspec.structs import replace
@@ -14,7 +14,7 @@ from ingest.insights.calls.reader import finished_stacks
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.findings.briefs import brief_cause
 from ingest.insights.findings.call_series import measure_types
-from ingest.insights.findings.findings import DestinationShare
+from ingest.insights.findings.findings import CORE_WAIT, DestinationShare
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.rise_tracking import Rise
 from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES
@@ -27,9 +27,18 @@ from ingest.insights.releases.analysis.code_lines import (
     grown_line,
     path_values,
 )
-from ingest.profiles.call_types import CPU_TIME, FAILURES, OUTGOING_DURATION, OUTGOING_ERRORS, QUERY_DURATION, WALL_TIME
+from ingest.profiles.call_types import (
+    CPU_TIME,
+    FAILURES,
+    OUTGOING_DURATION,
+    OUTGOING_ERRORS,
+    QUERY_DURATION,
+    THREAD_STATES,
+    WALL_TIME,
+)
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.text.statements import short_statement
@@ -62,7 +71,7 @@ class RiseExplainer:
         return replace(rise, release=release, is_deploy=bool(release and calls.keys() - {release} and not was_usual))
 
     def with_cause(self) -> Rise:
-        """Return the rise with its line and its host. No line causes time in a queue."""
+        """Return the rise with its line and its host. No line causes time in a queue, or an overloaded host."""
         rise, sides = self._rise, (self._before, self._after)
         rise = replace(rise, outlier=read_grown_host(self._querier, *sides, rise.measure))
         if rise.measure is Measure.QUEUE_TIME:
@@ -72,6 +81,8 @@ class RiseExplainer:
             return rise
         if (added := total / calls - total_before / calls_before) <= 0:
             return rise
+        if rise.measure is Measure.DURATION and self._added_core_wait_ns((calls_before, calls)) > added / 2:
+            return replace(rise, site=None, cause=CORE_WAIT, detail=CORE_WAIT, is_statement=False, destinations=())
         stacks = cache(partial(self._stacks, calls=(calls_before, calls)))
         outgoing = stacks(OUTGOING_ERRORS if rise.measure is Measure.FAILURES else OUTGOING_DURATION)
         rise = replace(rise, destinations=_destinations(outgoing, added))
@@ -85,6 +96,22 @@ class RiseExplainer:
                 cause = cause_at(site, growth)
                 return _with(rise, cause, is_statement=any(path.leaf[:2] == (cause.detail, "<sql>") for path in after))
         return rise
+
+    def _added_core_wait_ns(self, calls: Sequence[float]) -> float:
+        """Return how much longer a call waits for a core, or 0 if that is because it computes more."""
+
+        def per_call(profile_type: ProfileType, leaf: str = "") -> Iterator[float]:
+            for side, count in zip((self._before, self._after), calls, strict=True):
+                sel = dataclasses.replace(side, profile_type=profile_type)
+                totals = whole(self._querier.totals(sel, sel.end_ms - sel.start_ms + 1, (), by_leaf=bool(leaf)))
+                rows = zip(totals.leaf.tolist(), totals.total.tolist(), strict=True)
+                yield sum(total for index, total in rows if totals.leaves[index] == leaf) / count
+
+        cpu_before, cpu_after = per_call(CPU_TIME)
+        if cpu_after >= MIN_RISES[Measure.DURATION].factor * cpu_before:
+            return 0
+        runnable_before, runnable_after = per_call(THREAD_STATES, RUNNABLE)
+        return (runnable_after - cpu_after) - (runnable_before - cpu_before)
 
     def _by_release(self, sel: Selection) -> list[Counter[str]]:
         """Return the calls and the measure's total of each release."""

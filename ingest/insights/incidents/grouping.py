@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from ingest.insights.findings.findings import CORE_WAIT
 from ingest.insights.incidents.symptoms import Symptom, SymptomKind
 from ingest.insights.incidents.thresholds import MIN_EXPLAINED, MIN_OCCUPANCY, ONSET_MS, SERVICE_WIDE_CAUSES
 from ingest.insights.service_stats.destinations import is_address
@@ -151,6 +152,8 @@ def _resources(symptom: Symptom) -> Iterator[tuple[str, ...]]:
     service = symptom.service
     if symptom.waits_for_pool:
         yield "pool", service
+    elif symptom.detail == CORE_WAIT:
+        yield "cores", symptom.diagnosis.labels.get("host") or service
     elif is_address(symptom.destination):
         yield "destination", symptom.callee or symptom.destination
     elif symptom.destination:

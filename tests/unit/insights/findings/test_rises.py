@@ -15,6 +15,7 @@ from ingest.insights.findings.watch import FindingsState, FindingsWatch
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.limits import DEFAULT_LIMITS
+from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.types import Selection
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
@@ -70,6 +71,22 @@ def test_a_slow_downstream_service_is_one_finding_until_it_recovers_and_the_rele
         assert [link.text for link in finding.more] == ["All 2 routes and tasks that got worse then"]
         query = dict(parse_qsl(urlsplit(finding.path).query))
         assert (query["route"], query["baseline"], query["line"]) == ("/order", "@before", "/srv/views.py:20")
+
+
+@pytest.mark.parametrize(
+    ("cpu_ms", "wait_ms", "busy", "cause"),
+    [
+        pytest.param(30, 0, 10, "waiting for a core", id="an overloaded host"),
+        pytest.param(150, 0, 4, "render (views.py:10): dumps", id="more work, which overloads the host"),
+        pytest.param(30, 900, 4, "render (views.py:10): dumps", id="a longer wait on a busy host"),
+    ],
+)
+def test_no_line_is_blamed_for_an_overloaded_host(cpu_ms, wait_ms, busy, cause):
+    traffic = Traffic()
+    run(traffic, 0, 15, [View("GET /", 0.5, (Work("render", 10, 30),))], runnable=RUNNABLE)
+    run(traffic, 15, 25, [View("GET /", 0.5, (Work("render", 10, cpu_ms, wait_ms),))], runnable=RUNNABLE, busy=busy)
+    [state] = states(traffic, 25)
+    assert [finding.cause for finding in state.findings] == [cause]
 
 
 def test_a_slower_release_is_no_rise():

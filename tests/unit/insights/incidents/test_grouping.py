@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import CORE_WAIT, Finding, FindingKind
 from ingest.insights.incidents.diagnosis import with_diagnosis
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
@@ -97,6 +97,13 @@ def test_the_route_that_holds_a_pool_is_the_culprit_although_it_mostly_waits_too
 
     assert group_symptoms([waiter, holder, report]) == [[report], [holder, waiter]]
     assert (holder.line, holder.destination) == ("ship (orders.py:25)", "carrier:443")
+
+
+def test_services_that_wait_for_the_cores_of_one_host_are_one_incident() -> None:
+    symptoms = linked([rise(service, "/a", site=None, detail=CORE_WAIT) for service in "xyz"])
+    hosts = (Diagnosis(labels={"host": host}) for host in ("web-1", "web-1", "web-2"))
+    groups = group_symptoms(map(with_diagnosis, symptoms, hosts))
+    assert [[symptom.service for symptom in group] for group in groups] == [["x", "y"], ["z"]]
 
 
 @pytest.mark.parametrize(("onward", "groups"), [(("inventory",), 1), (("search",), 2)])
