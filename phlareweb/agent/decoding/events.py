@@ -185,7 +185,7 @@ class EventDecoder:
         elif kind == DEFINITION:
             self.definitions[header[REFERENCE]] = marshal.loads(payload)
         elif kind == SITE:
-            self._sites[header[REFERENCE]] = _without_profiler(self._symbols.stack(payload))
+            self._sites[header[REFERENCE]] = _without_profiler(self._symbols.site(payload))
             if len(self._sites) > _MAX_SITES:
                 self._sites.popitem(last=False)
         elif kind == RESET:

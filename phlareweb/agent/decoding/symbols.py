@@ -65,26 +65,35 @@ class SymbolTable(dict[int, Frame | None]):
         if (stack := self._stacks.get(payload)) is None:
             if len(self._stacks) >= _MAX_CACHED_STACKS:
                 self._stacks.clear()
-            locations = memoryview(payload).cast("Q").tolist()
-            is_linked = bool(locations) and locations[-1] >> 32 >= _THREAD_MARKER
-            marker, site = divmod(locations.pop(), 1 << 32) if is_linked else (0, 0)
-            frames = list(map(self.__getitem__, locations))
-            if frames and frames[0] is None:
-                frames[0] = self._frame(locations[0])
-            if (awaiting := self._sites.get(site, ())) and marker == _THREAD_MARKER:
-                awaiting = (WORKER_THREAD, *awaiting)
-            elif awaiting and marker == _TASK_MARKER:
-                depth = self._task_depth(locations)
-                frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth else (frames, ())
-            stack = self._stacks[payload] = HashedStack(cut((*filter(None, frames), *awaiting)))
-            stack.is_in_coroutine = marker == _SITE_MARKER or not self._in_coroutines.isdisjoint(locations)
+            stack = self._stacks[payload] = self._decode(payload, is_site=False)
         return stack
 
-    def _task_depth(self, locations: list[int]) -> int:
+    def site(self, payload: bytes) -> HashedStack:
+        """Like :meth:`stack`, for a stack that a hook has captured."""
+        return self._decode(payload, is_site=True)
+
+    def _decode(self, payload: bytes, is_site: bool) -> HashedStack:
+        locations = memoryview(payload).cast("Q").tolist()
+        is_linked = bool(locations) and locations[-1] >> 32 >= _THREAD_MARKER
+        marker, site = divmod(locations.pop(), 1 << 32) if is_linked else (0, 0)
+        frames = list(map(self.__getitem__, locations))
+        if frames and frames[0] is None:
+            frames[0] = self._frame(locations[0])
+        if (awaiting := self._sites.get(site, ())) and marker == _THREAD_MARKER:
+            awaiting = (WORKER_THREAD, *awaiting)
+        elif awaiting and marker == _TASK_MARKER:
+            depth = self._task_depth(locations, is_site)
+            frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth else (frames, ())
+        stack = HashedStack(cut((*filter(None, frames), *awaiting)))
+        stack.is_in_coroutine = marker == _SITE_MARKER or not self._in_coroutines.isdisjoint(locations)
+        return stack
+
+    def _task_depth(self, locations: list[int], is_site: bool) -> int:
         """Return the number of frames that belong to the running task. It is 0 for a callback in a task's context."""
         depth = 0
         for index, location in enumerate(locations):
-            if location in self._in_task_runners:
+            # The site of a new task is captured inside the starter, but while its parent is still the running task.
+            if location in self._in_task_runners and (depth or not is_site):
                 break
             if location in self._in_coroutines:
                 depth = index + 1
