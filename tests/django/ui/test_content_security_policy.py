@@ -23,6 +23,7 @@ PAGES = [
     "/overview",
     "/service",
     "/endpoint",
+    "/incidents",
     "/libraries",
     "/alerts",
     "/tokens",
@@ -90,7 +91,7 @@ def test_the_admin_policy_allows_inline_scripts_and_defaults_to_same_origin(clie
 @pytest.mark.django_db
 @pytest.mark.parametrize("path", PAGES)
 def test_the_navigation_bar_marks_the_current_page_or_the_one_that_leads_to_it(client: Client, path: str) -> None:
-    parents = dict.fromkeys(("/", "/service", "/endpoint", "/libraries"), "/overview")
+    parents = dict.fromkeys(("/", "/service", "/endpoint", "/incidents", "/libraries"), "/overview")
     parents |= dict.fromkeys(("/diff", "/upload"), "/explore")
     (current,) = re.findall(r'<a href="([^"]+)" aria-current=', client.get(path).text.partition("<main")[0])
     assert current == parents.get(path, path)
