@@ -193,10 +193,14 @@ def test_a_server_failure_leaves_the_last_ring_with_its_age_and_a_retry_button(o
     document = ring_document(snapshot(random_ring(3)))
     open_ring(page, document)
     assert not greyed(page)
-    page.unroute("**/api/v1/ring")
+    # The server recovers only with the click. Otherwise the page's own retry could remove the button first.
+    page.evaluate("addEventListener('click', () => { document.cookie = 'clicked=1'; }, { capture: true })")
 
     def reject(route: Route) -> None:
-        route.fulfill(status=503, json={"message": "Not now."}, headers={"X-Request-ID": "feedc0de"})
+        if "clicked=1" in route.request.headers.get("cookie", ""):
+            route.fallback()
+        else:
+            route.fulfill(status=503, json={"message": "Not now."}, headers={"X-Request-ID": "feedc0de"})
 
     page.route("**/api/v1/ring", reject)
     expect(page.get_by_role("alert")).to_contain_text("Not now.", timeout=20_000)
@@ -207,8 +211,6 @@ def test_a_server_failure_leaves_the_last_ring_with_its_age_and_a_retry_button(o
     in_light_colours(page)
     assert greyed(page)
     picture(page, "ring-stale", whole=False)
-    page.unroute("**/api/v1/ring")
-    show_ring(page, document)
     page.get_by_role("button", name=controls.RETRY).click()
     has_status(page, "live")
     expect(page.locator("#notices")).not_to_contain_text("Not now.")
