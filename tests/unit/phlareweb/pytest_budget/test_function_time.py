@@ -127,7 +127,6 @@ WORK: dict[str, tuple[str, Callable[[], Any]]] = {
     "short calls": ("short", lambda: [short() for _ in range(5_000)]),
     "recursion": ("fibonacci", lambda: fibonacci(21)),
     "recursion as deep as may be": ("deep", lambda: [deep(DEPTH) for _ in range(50)]),
-    "recursion in threads": ("fibonacci", lambda: in_threads(fibonacci, 19)),
     "threads": ("total", lambda: in_threads(total, 10_000)),
     "threads of its own": ("hands_over", hands_over),
     "a generator": ("rows", lambda: sum(rows(1000))),
@@ -153,6 +152,15 @@ def test_all_of_a_functions_time_is_measured_once(name: str, work: Callable[[], 
         assert work() == expected
         CLOCK.spend()
     assert watches[name].seconds == seconds > 0
+
+
+def test_recursion_in_threads_misses_at_most_one_step_per_thread_when_the_clock_stops() -> None:
+    """A thread that enters while the function is unwrapped restarts the clock only at its next recursive call."""
+    seconds, expected = seconds_of(lambda: in_threads(fibonacci, 19))
+    with measured(["fibonacci"]) as watches:
+        assert in_threads(fibonacci, 19) == expected
+    watch, other_threads = watches["fibonacci"], 3
+    assert 0 <= seconds - watch.seconds <= other_threads * watch.calls < seconds / 10
 
 
 def test_only_the_function_is_timed_even_when_it_raises() -> None:
