@@ -127,7 +127,9 @@ class LineTable:
         return {
             "upgrade": growth.upgrade.title if growth.upgrade else "",
             "grown_title": f"Where {'its CPU time' if row.has_more_work else 'it'} grew, outermost first",
-            "grown": [self._function(function, library_name(function.site)) for function in landmarks(path, growth)],
+            "grown": [
+                self._function(function, library_name(function.site)) for function in landmarks(path, growth, rows)
+            ],
         }
 
     def _operations(self, row: LineRow, leaves: Sequence[LineRow], file: str) -> dict[str, Any]:

@@ -191,9 +191,8 @@ class LineRow(NamedTuple):
     def by_caller(self) -> list[SiteGrowth]:
         """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
         site = self.shown.site
-        if site in (OTHER_LINES, PROFILER) or any(
-            cost.line != site for cost in self.shown.costs
-        ):  # a sum, or a function's row
+        is_of_function = any(cost.line != site for cost in self.shown.costs)
+        if is_of_function or site in (OTHER_LINES, PROFILER):
             return []
         return split_by_caller(self.before.stacks, self.now.stacks)
 
@@ -233,10 +232,16 @@ def explained_growth(
     return None if growth is None else (path, growth)
 
 
-def landmarks(path: GrowthPath, growth: Growth) -> list[SiteGrowth]:
+def landmarks(path: GrowthPath, growth: Growth, rows: Sequence[LineRow]) -> list[SiteGrowth]:
     """Return the functions that ``growth`` names, that enter a library or that grew most steeply, outermost first."""
     entries = [next(run) for _, run in groupby(path.functions, lambda function: library_name(function.site))]
-    steepest = min(path.functions, key=lambda function: function.before / function.after)
+    compared = path
+    if not path.before:  # in a new row, such as a changed statement, only the whole table shows which caller grew
+        before = weighted_stacks(cost for row in rows for cost in row.before.costs)
+        now = weighted_stacks(cost for row in rows for cost in row.now.costs)
+        compared = GrowthPath.between(before, now)
+    ratios = {function.site[:2]: function.before / function.after for function in compared.functions}
+    steepest = min(path.functions, key=lambda function: ratios.get(function.site[:2], 1))
     shown = {growth.origin, growth.deepest, steepest, *entries[-_MAX_LIBRARIES:]}
     return [function for function in dict.fromkeys((*path.functions, growth.deepest)) if function in shown]
 

@@ -54,6 +54,8 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
         profiles += uploads(minute(10, 5), at, QUOTE, version="1")
         slow = {"call_samples": [((bucket(160), *fetch(7, SEND)), (160 * MS + at * MS // 10, 0, 1))]}
         profiles += uploads(minute(60, 0), at + 10, QUOTE, version="2")
+        profiles += uploads(minute(0, 0), at, QUOTE, version="1", service_name="prices")
+        profiles += uploads(minute(200, 0), at + 10, QUOTE, version="2", service_name="prices")
         profiles += uploads(slow, at + 10, QUOTE | {"span_id": f"{at:016x}"}, version="2")
     with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
         push(deployment, profiles)
@@ -84,6 +86,13 @@ def test_the_row_of_an_innermost_function_shows_the_calls_that_it_grew_in(page: 
 
     assert row.startswith("load_certificates trust.py:9")
     assert "outermost first 2 1 get client 60 ms 10 ms load_certificates tls 60 ms 10 ms" in row
+
+
+def test_a_new_row_names_the_caller_that_grew_most_in_the_whole_table(page: GetPage) -> None:
+    row = open_row(page("/endpoint", **QUOTE, code="all", service="prices"))
+
+    assert row.startswith("load_certificates trust.py:9")
+    assert "connect client 200 ms" in row
 
 
 def test_a_release_lists_its_upgrades_and_marks_the_one_with_the_added_cost(page: GetPage) -> None:
