@@ -34,10 +34,13 @@ def at_every_point(action, classes=(TimeLimitError,), visited=None):
     """Repeat ``action``, and raise once at each line, call and return in the profiler that is not in ``visited``."""
     visited, raised, where = set() if visited is None else visited, [], []
     classes = itertools.cycle(classes)
+    # The fallback's signal handler is profiler code too. An exception from it, while the two trace functions are being
+    # set or removed, would leave one of them installed.
+    is_in_action = False
 
     def trace(frame, event, _argument):
         code = frame.f_code
-        if raised or not is_profiler_code(code):
+        if raised or not is_in_action or not is_profiler_code(code):
             return None
         points = visited if code.co_filename.startswith("<") or "/integrations/" in code.co_filename else shared_points
         if (point := (id(code), frame.f_lasti, event)) not in points:
@@ -52,11 +55,14 @@ def at_every_point(action, classes=(TimeLimitError,), visited=None):
         return trace
 
     def traced():
+        nonlocal is_in_action
         sys.settrace(trace)
         sys.setprofile(trace)
         try:
+            is_in_action = True
             action()
         finally:
+            is_in_action = False
             sys.setprofile(None)
             sys.settrace(None)
 
