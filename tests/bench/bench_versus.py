@@ -19,12 +19,13 @@ import tempfile
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import psutil
 from google.protobuf.json_format import ParseDict
 
 from ingest.api.proto import profile_pb2, querier_pb2
@@ -47,6 +48,8 @@ _FILL_CONNECTIONS = 256
 _MAX_RETRIES = 3
 #: Latency without overload is measured at this share of the slowest compared server's highest rate.
 _CALM = 0.7
+#: How long another server gets to compact its last segments.
+_COMPACTION_SECONDS = 90
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -124,6 +127,7 @@ class BenchQuery:
 
 
 _JAVA, _GO = '{service_name="billing"}', '{service_name="catalog"}'
+_ALL_SERVICES = BenchQuery("flame graph of all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, 0.5)
 QUERIES = (
     BenchQuery("flame graph of a Java service", "SelectMergeStacktraces", {"labelSelector": _JAVA}, 0.7),
     BenchQuery("flame graph of a Go service", "SelectMergeStacktraces", {"labelSelector": _GO}, 0.7),
@@ -133,7 +137,7 @@ QUERIES = (
     BenchQuery("timeline by service", "SelectSeries", {"labelSelector": "{}", "step": 15, "groupBy": ["service_name"]}),
     BenchQuery("label values", "LabelValues", {"name": "pod"}, 1.0),
     BenchQuery("series", "Series", {"labelNames": ["service_name", "__profile_type__"]}, 1.0),
-    BenchQuery("flame graph of all services", "SelectMergeStacktraces", {"labelSelector": "{}"}, 0.5),
+    _ALL_SERVICES,
     BenchQuery("pprof of all services", "SelectMergeProfile", {"labelSelector": "{}"}, 0.5),
 )  # fmt: skip
 
@@ -279,6 +283,27 @@ def flush(server: ProfileServer) -> None:
     wait_for(lambda: not any(one["head_profiles"] for one in ingester_statuses(cluster)), 120, "all heads are blocks")
 
 
+def compact_segments(server: ProfileServer, sent: Sequence[hour.Push]) -> None:
+    """Push a later profile until the total of all services is complete, or the time is up.
+
+    Pyroscope 2 leaves uncompacted segments out of queries that name no service. Only new segments start a compaction.
+    """
+    range_ms, started = (sent[0].time_ms, sent[-1].time_ms + 1), time.monotonic()
+    expected_ns = sum(push.cpu_ns for push in sent)
+    [later] = hour.pushes(1, time.time_ns() // 10**6, 0)
+    while _ALL_SERVICES.send(server, *range_ms)[1] != expected_ns and time.monotonic() - started < _COMPACTION_SECONDS:
+        _push_all(server, [later.request])
+
+
+def memory_mib(server: ProfileServer) -> float:
+    """Return the proportional set size of all processes, which counts shared pages once."""
+    size_bytes = 0
+    for pid in server.processes()["all"]:
+        with suppress(psutil.NoSuchProcess):
+            size_bytes += psutil.Process(pid).memory_full_info().pss
+    return size_bytes / 2**20
+
+
 def bench_reads(
     table: RatioTable, servers: Sequence[ProfileServer], profiles: int, rounds: int, files: Sequence[Path]
 ) -> None:
@@ -288,12 +313,15 @@ def bench_reads(
     sent = list(hour.pushes(profiles, start_ms, _LENGTH_MS, files))
     fill(table, servers, sent, rounds)
     agree = bench_queries(table, servers, "after the pushes", sent, 3 * rounds)
+    table.add("after the pushes: memory", "MiB", {server: [memory_mib(server)] for server in servers if server.pid})
     for server in servers:
         if server.cluster:
             status = ingester_statuses(server.cluster)[0]
             show(f"after the pushes: heads of an ingester, {server.name}", status["head_bytes"], "B", ">= 1")
             show(f"after the pushes: blocks of an ingester, {server.name}", status["local_blocks"], "blocks", ">= 1")
         flush(server)
+        if not server.cluster:
+            compact_segments(server, sent)
     agree &= bench_queries(table, servers, "after a flush", sent, 3 * rounds)
     show("all totals agree", agree, "", ">= 1")
     stored = {one: [directory_bytes(one.data_dir) / one.replicas / profiles] for one in servers if one.data_dir}

@@ -47,7 +47,7 @@ class Push(NamedTuple):
 def pushes(profiles: int, start_ms: int, length_ms: int, files: Sequence[Path] = ()) -> Iterator[Push]:
     """Yield ``profiles`` pushes in time order. The same arguments give the same pushes.
 
-    ``files`` are gzipped pprof files, which the services send in place of the recordings, in the order of ``SERVICES``.
+    ``files`` are pprof files, which the services send in place of the recordings, in the order of ``SERVICES``.
     """
     recordings = load_recordings()
     random = np.random.default_rng(0)
@@ -121,7 +121,8 @@ def _combined(recordings: Sequence[bytes]) -> profile_pb2.Profile:
         return ids[key]
 
     for recording in recordings:
-        part = profile_pb2.Profile.FromString(gzip.decompress(recording))
+        is_gzipped = recording.startswith(b"\x1f\x8b")
+        part = profile_pb2.Profile.FromString(gzip.decompress(recording) if is_gzipped else recording)
         string = [strings.setdefault(text, len(strings)) for text in part.string_table]
         _renumber([*part.sample_type, part.period_type], string, "type", "unit")
         _renumber(part.mapping, string, "filename", "build_id")
