@@ -45,7 +45,7 @@ def test_the_demo_endpoint_shows_its_n_plus_one_with_source_and_statement(open_p
     ("name", "address", "shown", "status"),
     [
         ("ring", "/ring", "text=ingester-2", "live"),
-        ("diff", f"/diff?{urlencode(SIDES)}", "table >> text=load_tax_rate", "loaded"),
+        ("diff", f"/diff?{urlencode(SIDES)}", "#cause table >> text=load_tax_rate", "loaded"),
     ],
 )
 def test_each_view_of_the_manual_shows_its_subject(
