@@ -85,6 +85,9 @@ def _calls(times: Timetable) -> Iterator[Step]:
         yield request("/prometheus/api/v1/query", {"query": expression, "time": deployed + 180}, output="superset")
     hour = {"service": "shop", "from": deployed, "until": deployed + HOUR}
     yield request("/service", hour, output="any")
+    for tab in ("releases", "dependencies"):
+        yield request("/service", {**hour, "tab": tab}, output="any")
+    yield request("/service", {**hour, "verdicts": 1}, output="any")
     yield request("/endpoint", {**hour, "route": "/search", "method": "GET"}, output="any")
     yield request("/api/v1/calls", {**shop, "by_method": "false"}, ignores=("profiles", "change"))
     yield request("/api/v1/endpoints", hour, mentions=('"GET /search"', '"/cart/<int:number>"'))
@@ -131,9 +134,9 @@ def _accepted_requests(times: Timetable) -> Iterator[Step]:
     for name in ("pprof", "speedscope", "svg", "html", "csv", "parquet", "dot"):
         yield request("/api/v1/export", {"format": name, "query": _SEARCH, "profile_type": CPU, **hour}, output="any")
     pages = "explore graph overview calls libraries report alerts diff upload inbox ring start status limits api/docs"
-    pages += " tokens"
+    pages += " tokens incidents"
     documents = "attention overview report inbox limits whoami ring status status/buildinfo alerts/groups receivers"
-    documents += " limits/labels"
+    documents += " limits/labels incidents"
     for path in ("", "ready", "healthz", "metrics", *pages.split(), *(f"api/v1/{one}" for one in documents.split())):
         yield request(f"/{path}", output="any")
     yield request("/api/v1/top", {"query": "{"}, is_error=True, output="any")
@@ -193,6 +196,9 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield command(f"phlare endpoints shop {stored}", mentions=("GET /search",))
     yield command(f"phlare lines shop 'GET /search' {stored}", mentions=("shop.py",))
     yield command("phlare findings --json", mentions=('"findings"', '"waiting"'))
+    yield command("phlare findings --from now-12h --json", mentions=('"incidents"',))
+    yield command("phlareweb ring can-stop ingester-0", output="any")
+    yield request("/api/v1/ring", mentions=('"stop_risk"',))
     yield command(f"phlare export '{_SEARCH}' --format collapsed -o - {stored}")
     yield command(f"phlare diff '{_SEARCH}' --against '{_STORED}' --limit 3 --json {stored}")
     yield command("phlare push stacks.folded --service pushed -l a=b --type cpu --sample-rate 100", output="any")
@@ -227,6 +233,9 @@ def _alerting() -> Iterator[Step]:
     yield rpc("/api/v1/receivers", {"name": "chat", "url": "$URL/hook"}, output="any")
     yield request("/api/v1/receivers", mentions=('"chat"',))
     yield request("/api/v1/receivers/chat", method="DELETE")
+    yield rpc("/api/v1/receivers", {"name": "pager", "url": "$URL/hook", "incidents": True}, output="any")
+    yield request("/api/v1/receivers", mentions=('"incidents":true',))
+    yield request("/api/v1/receivers/pager", method="DELETE")
     silence = {"labels": {"alertname": "Slow"}, "duration": "2h", "comment": "rollout"}
     yield rpc("/api/v1/silences", silence, ignores=("id", "until_ms"))
 
@@ -258,6 +267,7 @@ def _programs() -> Iterator[Step]:
     yield values("site", "route", '"/cart/<int:number>"', '"/search"', profile_type=CPU)
     yield values("site", "view", '"cart"', '"search"', profile_type=CPU)
     types = (CPU, "wall:wall:nanoseconds", "memory:inuse_space:bytes", "memory:alloc_space:bytes", '"calls:', '"sql:')
+    types += ('"profiler_cost:', '"call_hosts:')
     yield values("site", "__profile_type__", *types, '"call_durations:', '"call_failures:', "inuse_resident_space")
     site = {"query": '{service_name="site"}', **_RECENT}
     yield request("/api/v1/flamegraph", {**site, "profile_type": CPU}, mentions=('"burn"', '"cart"'), is_polled=True)
