@@ -6,7 +6,7 @@ from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, Ro
 from ingest.models.debuginfo import DebugFileRecord
 from ingest.models.findings import AttentionRecord, PutAsideRecord
 from ingest.models.incidents import DestinationRecord, IncidentDelivery, IncidentRecord
-from ingest.models.installation import InstallationRecord, StorageFormatRecord
+from ingest.models.installation import InstallationRecord, RosterRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
 from ingest.models.reports import WeeklyReportRecord
@@ -33,6 +33,7 @@ __all__ = [
     "ProfileDeletion",
     "PutAsideRecord",
     "RollupRecord",
+    "RosterRecord",
     "RuleGroup",
     "SilenceRecord",
     "StorageFormatRecord",

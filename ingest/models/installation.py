@@ -1,4 +1,4 @@
-"""The identity of the database."""
+"""Facts about the whole installation: its identity, its storage formats and its ingesters."""
 
 from __future__ import annotations
 
@@ -35,3 +35,13 @@ class StorageFormatRecord(models.Model):
 
     def __str__(self) -> str:
         return f"format {self.name}"
+
+
+class RosterRecord(models.Model):
+    """A copy of a ring's roster, for the case that Redis loses it. See :mod:`ring.core.roster`."""
+
+    ring = models.CharField(max_length=64, primary_key=True)
+    content = models.TextField()
+
+    def __str__(self) -> str:
+        return f"roster of {self.ring}"
