@@ -34,6 +34,11 @@ _WORD_JOINER: Final = "\u2060"
 _ACTING: Final = re.compile(r":(?=//)|@(?=(?:all|channel|everyone|here)\b)|<(?=[!@#])", re.IGNORECASE)
 
 
+def is_chat_host(host: str) -> bool:
+    """Return whether ``host`` belongs to a hosted chat service."""
+    return host in (*_SLACK, "discord.com", "discordapp.com")
+
+
 def escape_for(host: str) -> Escape:
     """Return the escape function for the chat service at ``host``."""
     return _for_slack if host in _SLACK else _for_others

@@ -37,6 +37,7 @@ class ServerUrl:
     host: str
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     secrets: tuple[str, ...] = field(default=(), repr=False)
+    credentials: tuple[str, str] = field(default=("", ""), repr=False)  #: user and password
 
     def hidden_in(self, text: str) -> str:
         """Redact this URL's secrets from ``text``, which may be a server response that echoes the secrets."""
@@ -45,8 +46,8 @@ class ServerUrl:
         return text
 
 
-def parse_address(text: str) -> ServerUrl:
-    """Parse an HTTP or HTTPS URL. Raises InvalidUrlError."""
+def parse_address(text: str, schemes: tuple[str, str] = _SCHEMES) -> ServerUrl:
+    """Parse a URL, by default of HTTP or HTTPS. Raises InvalidUrlError."""
     if any(one.isspace() or not one.isprintable() for one in text):
         raise InvalidUrlError("the URL contains a space")
     try:
@@ -54,14 +55,15 @@ def parse_address(text: str) -> ServerUrl:
         host, port = parts.hostname, parts.port
     except ValueError as error:
         raise InvalidUrlError("the URL has an invalid host or port") from error
-    if parts.scheme not in _SCHEMES:
-        raise InvalidUrlError("the URL does not begin with http:// or https://")
+    if parts.scheme not in schemes:
+        raise InvalidUrlError(f"the URL does not begin with {schemes[0]}:// or {schemes[1]}://")
     if not host:
         raise InvalidUrlError("the URL has no host")
     shown_host = f"[{host}]" if ":" in host else host
     netloc = shown_host if port is None else f"{shown_host}:{port}"
     url = parts._replace(netloc=netloc, fragment="").geturl()
-    return ServerUrl(url, f"{parts.scheme}://{netloc}", host, _sign_in(parts), _secrets(parts))
+    credentials = unquote(parts.username or ""), unquote(parts.password or "")
+    return ServerUrl(url, f"{parts.scheme}://{netloc}", host, _sign_in(parts), _secrets(parts), credentials)
 
 
 def _sign_in(parts: SplitResult) -> Mapping[str, str]:

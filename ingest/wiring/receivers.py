@@ -25,6 +25,7 @@ from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.cluster.redis_commands import send_reply
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
+from ingest.text.receiver_urls import parse_receiver_url
 from ingest.text.urls import ServerUrl, parse_address
 from ingest.wiring import alertmanager
 from ingest.wiring.once import once
@@ -87,9 +88,9 @@ def named_for(receiver: ReceiverInfo, tenant: str) -> ReceiverInfo:
 
 
 def _endpoint(kind: ReceiverKind, name: str, url: str) -> ReceiverEndpoint:
-    address = parse_address(url)
+    address, message_format = parse_receiver_url(url)
     digest = hashlib.blake2b(f"{name} {url}".encode(), digest_size=16).hexdigest()
-    return ReceiverEndpoint(ReceiverInfo(name, kind, address.origin, digest), address)
+    return ReceiverEndpoint(ReceiverInfo(name, kind, address.origin, digest), address, message_format=message_format)
 
 
 def announce() -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import socket
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from ingest.text.networks import PRIVATE, NetworkBlocklist, parse_blocklist
+from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
 from ingest.text.urls import ESCAPES, InvalidUrlError, parse_address
 from phlareweb.config.env import Environment, Problem, ProblemId
 
@@ -144,6 +146,17 @@ def server(env: Environment, variable: str, *, is_secret: bool = False) -> str:
     return url if _is_server(env, variable, url) else ""
 
 
+def receiver(env: Environment, variable: str, *, gets_alerts: bool) -> str:
+    """Return the secret URL of a notification receiver, or an empty string if it is unset or invalid."""
+
+    def parse(url: str) -> None:
+        if parse_receiver_url(url)[1] is MessageFormat.PAGERDUTY and not gets_alerts:
+            raise InvalidUrlError("PagerDuty takes only alerts and incidents")
+
+    url = env.env_secret(variable)
+    return url if _is_server(env, variable, url, parse) else ""
+
+
 def servers(env: Environment, variable: str) -> tuple[str, ...]:
     """Return the valid URLs in a comma-separated variable."""
     return tuple(url for url in env.env_list(variable) if _is_server(env, variable, url))
@@ -169,10 +182,10 @@ def blocklist(env: Environment, variable: str) -> NetworkBlocklist:
         return NetworkBlocklist()
 
 
-def _is_server(env: Environment, variable: str, url: str) -> bool:
+def _is_server(env: Environment, variable: str, url: str, parse: Callable[[str], object] = parse_address) -> bool:
     try:
         if url:
-            parse_address(url)
+            parse(url)
     except InvalidUrlError as error:
         hint = f"Write http://host:port or https://user:password@host/path. {ESCAPES}"
         env.problems.append(Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {error}.", hint))

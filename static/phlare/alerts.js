@@ -7,6 +7,7 @@ import { age } from './format.js';
 import { $, act, cell, element, failure, getJson, refill, request, showNotices } from './page.js';
 import { Poller } from './poller.js';
 import { since } from './server_clock.js';
+import { receiverUrl, resetReceiverForm } from './receiver_form.js';
 import { openSilenceDialog } from './silence_dialog.js';
 import { PageState } from './state.js';
 import { dateTime } from './time_range.js';
@@ -89,9 +90,9 @@ const getsAlerts = (receivers) => receivers.some(({ kind }) => kind !== 'release
 const button = (text, subject, onclick) => element('button', { 'aria-label': `${text} ${subject}`, onclick }, text);
 
 function addReceiver() {
-  $('receiver-form').reset();
+  resetReceiverForm();
   openForm('receiver', 'Could not add the receiver', async () => {
-    await postJson('/api/v1/receivers', { name: $('receiver-name').value, url: $('receiver-url').value, incidents: $('receiver-incidents').checked });
+    await postJson('/api/v1/receivers', { name: $('receiver-name').value, url: receiverUrl(), incidents: $('receiver-incidents').checked });
     report(['ok', 'The receiver is added. Click Test to send it a message.']);
   });
 }

@@ -189,3 +189,20 @@ def test_no_page_mentions_tenants(page: Page) -> None:
         "report",
     )
     assert {name: found for name in pages if (found := mentions(f"/{name}"))} == {}
+
+
+def test_a_receiver_gets_the_format_of_its_service(page: Page) -> None:
+    sign_in(page, "ada", "/alerts")
+    with serving(ScriptedResponse(200)) as ntfy:
+        button(page, "New receiver").click()
+        page.get_by_label("Name", exact=True).fill("phone")
+        page.get_by_label("Webhook URL").fill("https://api.telegram.org/")
+        expect(page.get_by_label("Send as")).to_have_value("Telegram")
+        picture(page, "alert-receiver-format")
+        page.get_by_label("Webhook URL").fill(f"{ntfy.url}/ops")
+        expect(page.get_by_label("Send as")).to_have_value("Webhook")
+        page.get_by_label("Send as").select_option("ntfy")
+        button(page, "Add receiver").click()
+        button(page, "Test phone").click()
+        expect(page.locator("#outcome")).to_have_text("phone accepted the test (HTTP 200).")
+    assert {(path, json.loads(body)["topic"]) for path, _, body in ntfy.requests} == {("/", "ops")}

@@ -1,4 +1,4 @@
-"""HTTP connections to untrusted servers, with a total deadline and a list of forbidden networks.
+"""Connections to untrusted servers, with a total deadline and a list of forbidden networks.
 
 The timeouts of urllib3 apply to each read, so a server that sends a byte now and then would never exceed them.
 """
@@ -35,15 +35,7 @@ def bounded_pool(url: str, deadline: float, blocklist: NetworkBlocklist) -> Iter
 
         class BoundedConnection(HTTPConnection):
             def _new_conn(self) -> socket.socket:
-                connection = _connect(self._dns_host, self.port, deadline, blocklist)
-                # TLS takes over the socket object. A duplicate can still shut the connection down.
-                duplicate = cleanup.enter_context(connection.dup())
-                watchdog = threading.Timer(deadline - time.monotonic(), _shut_down, (duplicate,))
-                watchdog.daemon = True
-                watchdog.start()
-                cleanup.callback(watchdog.join)
-                cleanup.callback(watchdog.cancel)
-                return connection
+                return bounded_socket(self._dns_host, self.port, deadline, blocklist, cleanup)
 
         class BoundedTlsConnection(BoundedConnection, HTTPSConnection):
             pass
@@ -51,6 +43,21 @@ def bounded_pool(url: str, deadline: float, blocklist: NetworkBlocklist) -> Iter
         pool = cleanup.enter_context(urllib3.connection_from_url(url, timeout=None, retries=False))
         pool.ConnectionCls = BoundedTlsConnection if pool.scheme == "https" else BoundedConnection
         yield pool
+
+
+def bounded_socket(
+    host: str, port: int, deadline: float, blocklist: NetworkBlocklist, cleanup: ExitStack
+) -> socket.socket:
+    """Return a connection that is shut down at ``deadline``, unless ``cleanup`` has been closed by then."""
+    connection = _connect(host, port, deadline, blocklist)
+    # TLS takes over the socket object. A duplicate can still shut the connection down.
+    duplicate = cleanup.enter_context(connection.dup())
+    watchdog = threading.Timer(deadline - time.monotonic(), _shut_down, (duplicate,))
+    watchdog.daemon = True
+    watchdog.start()
+    cleanup.callback(watchdog.join)
+    cleanup.callback(watchdog.cancel)
+    return connection
 
 
 def _connect(host: str, port: int, deadline: float, blocklist: NetworkBlocklist) -> socket.socket:

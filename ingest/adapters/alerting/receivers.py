@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import structlog
 
+from ingest.adapters.alerting.mail import send_mail
 from ingest.adapters.alerting.receiver_records import (
     NotificationSubject,
     ReceiverInfo,
@@ -25,6 +26,7 @@ from ingest.adapters.write_path.metrics import count_message
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.service_payloads import REQUESTS_BY_FORMAT, plain_text
 from ingest.alerting.rules.templates import Piece
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.detection import Release
@@ -33,15 +35,17 @@ from ingest.insights.releases.status import ReleaseStatus
 from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import UnavailableError
-from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
+from ingest.text.chat_text import Escape, escape_for, fit_lines, is_chat_host, max_characters_for
 from ingest.text.networks import NetworkBlocklist
+from ingest.text.receiver_urls import MessageFormat
 from ingest.text.urls import ServerUrl
 
 log = structlog.get_logger(__name__)
 
 #: Relative to an Alertmanager's base URL.
 _ALERTS_PATH: Final = "/api/v2/alerts"
-_CHECK_URL: Final = "Check that the URL is an incoming webhook. For Discord, append /slack."
+_CHECK_URL: Final = "Check that the URL is an incoming webhook of the chosen service. For Discord, append /slack."
+_CHECK_PARAMETERS: Final = "Check the key, topic or recipient in the URL."
 _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 
 
@@ -52,11 +56,29 @@ class ReceiverEndpoint:
     named: ReceiverInfo
     address: ServerUrl
     site_url: str = ""  #: where the admin who added it reached this site
+    message_format: MessageFormat = MessageFormat.WEBHOOK
 
     @property
     def escape(self) -> Escape:
         """The function that escapes names in messages to this receiver."""
         return escape_for(self.address.host)
+
+    @property
+    def is_chat(self) -> bool:
+        """Whether the receiver is known to only display messages, and so has no alerts that must be resolved."""
+        if self.message_format is MessageFormat.WEBHOOK:
+            return is_chat_host(self.address.host)
+        return self.message_format is not MessageFormat.PAGERDUTY
+
+    def send(self, message: Any, path: str, headers: Mapping[str, str], blocklist: NetworkBlocklist) -> DeliveryResult:
+        """Send a message in the receiver's format."""
+        if self.message_format is MessageFormat.MAIL:
+            return send_mail(self.address, plain_text(message), blocklist)
+        result = DeliveryResult()
+        for address, body in REQUESTS_BY_FORMAT[self.message_format](self.address, message):
+            if (result := post(address, path, body, headers, blocklist)).problem:
+                break
+        return result
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +135,10 @@ class NotificationSender:
                 problem = f"The receiver has asked for a pause (Retry-After), which ends in {seconds} s."
                 return DeliveryResult(problem=problem, advice="Notifications are sent after it.")
         is_added = endpoint.named.is_added
-        result = post(endpoint.address, path, message, headers, self.blocklist if is_added else NetworkBlocklist())
+        result = endpoint.send(message, path, headers, self.blocklist if is_added else NetworkBlocklist())
         if is_added:  # a tenant's admin must not be able to read from hosts in the workers' network
-            result = replace(result, said="", advice=_CHECK_URL if result.is_rejection else result.advice)
+            advice = _CHECK_URL if endpoint.message_format is MessageFormat.WEBHOOK else _CHECK_PARAMETERS
+            result = replace(result, said="", advice=advice if result.is_rejection else result.advice)
         return self.note(endpoint, subject, result)
 
     def note(self, endpoint: ReceiverEndpoint, subject: NotificationSubject, result: DeliveryResult) -> DeliveryResult:

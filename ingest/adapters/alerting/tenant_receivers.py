@@ -16,7 +16,8 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.models import TenantReceiver
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.text.urls import InvalidUrlError, parse_address
+from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
+from ingest.text.urls import InvalidUrlError
 
 #: Maximum number of receivers per tenant. Each has a thread in every worker.
 MAX_RECEIVERS: Final = 10
@@ -24,6 +25,9 @@ MAX_RECEIVERS: Final = 10
 _NAME: Final = re.compile(r"[\w#@][\w#@ .-]{0,63}")
 #: The names that the receivers in the server's settings get.
 _RESERVED: Final = re.compile(rf"(own-)?({'|'.join(ReceiverKind)})(-\d+)?")
+#: Precedes a stored URL that is not plain HTTP. Processes before 0.12.0 could otherwise list none of the tenant's
+#: receivers. They fail to deliver to this reserved name, so the message stays due for a newer worker.
+_COMPATIBLE_PREFIX: Final = "https://needs-upgrade.invalid/#"
 
 
 def endpoints(tenant: str) -> list[ReceiverEndpoint]:
@@ -39,9 +43,11 @@ def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False,
     if _RESERVED.fullmatch(name):
         raise ValidationError(f"The name {name} is reserved for the server's own receivers. Choose another.")
     try:
-        origin = parse_address(url).origin
+        address, message_format = parse_receiver_url(url)
     except InvalidUrlError as error:
         raise ValidationError(f"Invalid webhook: {error}.") from None
+    if message_format is not MessageFormat.WEBHOOK or url.startswith(_COMPATIBLE_PREFIX):
+        url = _COMPATIBLE_PREFIX + url
     with database(UnavailableError), transaction.atomic():
         _, is_new = TenantReceiver.objects.get_or_create(
             tenant=tenant, name=name, defaults={"url": url, "incidents": incidents, "site_url": site_url}
@@ -50,7 +56,7 @@ def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False,
             raise ValidationError(f"A receiver named {name} exists. Delete it, or choose another name.")
         if TenantReceiver.objects.filter(tenant=tenant).count() > MAX_RECEIVERS:
             raise ValidationError(f"At most {MAX_RECEIVERS} receivers can be added. Delete one first.")
-        record_access(actor, AccessAction.CHANGE_RECEIVERS, tenant, f"added {name}: {origin}")
+        record_access(actor, AccessAction.CHANGE_RECEIVERS, tenant, f"added {name}: {address.origin}")
 
 
 def subscribe(tenant: str, name: str, incidents: bool, site_url: str, actor: Actor) -> bool:
@@ -79,11 +85,13 @@ def delete(tenant: str, name: str, actor: Actor) -> bool:
 
 
 def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
-    address, digest = parse_address(row.url), f"added:{row.tenant}:{row.id}"
+    address, message_format = parse_receiver_url(row.url.removeprefix(_COMPATIBLE_PREFIX))
+    digest = f"added:{row.tenant}:{row.id}"
     return ReceiverEndpoint(
         ReceiverInfo(
             row.name, ReceiverKind.WEBHOOK, address.origin, digest, is_added=True, wants_incidents=row.incidents
         ),
         address,
         row.site_url,
+        message_format,
     )

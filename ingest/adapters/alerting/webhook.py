@@ -6,7 +6,7 @@ import hashlib
 import ssl
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -49,8 +49,8 @@ _PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
     429: ("The receiver is rate-limiting messages", "The message will be retried."),
     500: ("The receiver failed", "Check the receiver's log. The message will be retried."),
 }
-#: HTTP statuses that mean that only this message was rejected. The receiver may accept the next message.
-_ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
+#: HTTP statuses and SMTP replies that mean that only this message was rejected. The next one may be accepted.
+_ABOUT_MESSAGE: Final = frozenset({400, 413, 422, 550, 552, 554})
 _NO_HTTP: Final = ("The receiver's response is not valid HTTP", "Check its address.")
 _AWAY: Final = "Check that the receiver is running and that workers can reach it."
 
@@ -59,7 +59,7 @@ _AWAY: Final = "Check that the receiver is running and that workers can reach it
 class DeliveryResult:
     """The result of sending a notification. Contains no part of the receiver's URL."""
 
-    status: int = 0  #: 0 if there was no response
+    status: int = 0  #: the HTTP status, or the reply code with which a mail server rejected the content; else 0
     said: str = ""  #: the start of the response body
     problem: str = ""  #: why delivery failed; empty on success
     advice: str = ""
@@ -74,7 +74,7 @@ class DeliveryResult:
         """Describe the result of a test notification for the user."""
         said = f"Response: {self.said}" if self.said else ""
         if not self.problem:
-            return f"{receiver} accepted the test (HTTP {self.status}). {said}".strip()
+            return f"{receiver} accepted the test{f' (HTTP {self.status})' if self.status else ''}. {said}".strip()
         return " ".join(filter(None, (f"{receiver}: {self.problem}", self.advice, said)))
 
 
@@ -89,24 +89,26 @@ def post(
     address: ServerUrl, path: str, message: Any, headers: Mapping[str, str], blocklist: NetworkBlocklist = _ANY_NETWORK
 ) -> DeliveryResult:
     """POST `message` as JSON to `path` under the receiver's URL. Redirects are not followed."""
-    headers = {**headers, **address.headers, "Content-Type": "application/json"}
-    url = f"{address.url.rstrip('/')}{path}" if path else address.url
-    body, deadline = msgspec.json.encode(message), time.monotonic() + DELIVERY_SECONDS
+    target = replace(address, url=f"{address.url.rstrip('/')}{path}") if path else address
+    headers = {**headers, "Content-Type": "application/json"}
+    return _request("POST", target, msgspec.json.encode(message), headers, blocklist)
+
+
+def _request(
+    method: str, address: ServerUrl, body: bytes | None, headers: Mapping[str, str], blocklist: NetworkBlocklist
+) -> DeliveryResult:
+    url, headers, deadline = address.url, {**headers, **address.headers}, time.monotonic() + DELIVERY_SECONDS
     try:
         target = urllib3.util.parse_url(url).request_uri
         with (
             bounded_pool(url, deadline, blocklist) as pool,
-            pool.urlopen("POST", target, body, headers, redirect=False, preload_content=False) as response,
+            pool.urlopen(method, target, body, headers, redirect=False, preload_content=False) as response,
         ):
             if time.monotonic() >= deadline:  # headers that the deadline cut off look complete
                 return _TIMED_OUT
             said = address.hidden_in(_beginning(response))
-    except ForbiddenAddressError:
-        return _FORBIDDEN
-    except UnicodeError:  # from encoding the host name
-        return DeliveryResult(problem="The receiver's host name is invalid.", advice="Check its address.")
-    except urllib3.exceptions.HTTPError as error:
-        return _TIMED_OUT if time.monotonic() >= deadline else _failure(error)
+    except (ForbiddenAddressError, UnicodeError, urllib3.exceptions.HTTPError) as error:
+        return connection_failure(error, deadline)
     if 200 <= response.status < 300:
         return DeliveryResult(response.status, said)
     status = response.status
@@ -115,9 +117,16 @@ def post(
 
 
 def _retry_after_seconds(response: urllib3.BaseHTTPResponse) -> float:
-    """Return the delay in the header ``Retry-After``, which has seconds or a date, or 0 if there is no valid one."""
+    """Return the pause that the receiver asks for, or 0 if there is no valid one.
+
+    ``Retry-After`` has seconds or a date, but at Discord's unversioned URLs milliseconds. Discord's own header is
+    always in seconds. It is absent for the global limit, which ends before the regular retry.
+    """
     try:
-        return min(urllib3.Retry().get_retry_after(response) or 0, _MAX_RETRY_AFTER_SECONDS)
+        seconds = urllib3.Retry().get_retry_after(response) or 0
+        if "X-RateLimit-Global" in response.headers or "X-RateLimit-Reset-After" in response.headers:
+            seconds = min(seconds, float(response.headers.get("X-RateLimit-Reset-After", 0)))
+        return min(max(0, seconds), _MAX_RETRY_AFTER_SECONDS)
     except (urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
         return 0
 
@@ -131,15 +140,19 @@ def _beginning(response: urllib3.BaseHTTPResponse) -> str:
     return " ".join(read.decode("utf-8", "replace").split())
 
 
-def _failure(error: urllib3.exceptions.HTTPError) -> DeliveryResult:
+def connection_failure(error: Exception, deadline: float) -> DeliveryResult:
     """Describe a connection failure.
 
     The description is based on the underlying error, because urllib3's own messages contain the secret URL.
     """
+    if isinstance(error, ForbiddenAddressError):
+        return _FORBIDDEN
+    if isinstance(error, UnicodeError):  # from encoding the host name
+        return DeliveryResult(problem="The receiver's host name is invalid.", advice="Check its address.")
     cause: BaseException = error
     while (before := cause.__cause__ or cause.__context__) is not None:
         cause = before
-    if isinstance(cause, TimeoutError):
+    if isinstance(cause, TimeoutError) or time.monotonic() >= deadline:
         return _TIMED_OUT
     if isinstance(cause, ssl.SSLError):
         reason = getattr(cause, "verify_message", "") or (cause.reason or "TLS fails").replace("_", " ").lower()

@@ -81,7 +81,14 @@ class NewReceiver(serializers.Serializer):
     """A webhook to add."""
 
     name = serializers.CharField()
-    url = serializers.CharField(max_length=2048, help_text="HTTP or HTTPS URL. Only its origin is shown afterwards.")
+    url = serializers.CharField(
+        max_length=2048,
+        help_text=(
+            "HTTP or HTTPS URL of a webhook. For another format, prefix it with `teams+`, `googlechat+`, `telegram+`, "
+            "`ntfy+` or `pagerduty+`, or write `smtp://user:password@host?from=ADDRESS&to=ADDRESS`. Only its origin "
+            "is shown afterwards."
+        ),
+    )
     incidents = serializers.BooleanField(default=False, help_text=_INCIDENTS_HELP)
 
 

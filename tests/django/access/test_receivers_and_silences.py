@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from ingest.adapters.alerting.receiver_records import NotificationSubject
-from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS
-from ingest.models import AuditEntry, SilenceRecord
+from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS, endpoints
+from ingest.models import AuditEntry, SilenceRecord, TenantReceiver
+from ingest.text.receiver_urls import parse_receiver_url
+from ingest.text.urls import parse_address
 from tests.django.access.conftest import ADMIN_TOKEN, Site
 from tests.django.access.test_rule_permissions import GROUP, evaluate
 from tests.support.site.routes import RULES, Persona
@@ -85,3 +87,14 @@ def test_a_silence_needs_no_alertmanager(site: Site, is_expired_early: bool) -> 
     else:
         SilenceRecord.objects.update(until_ms=silence["until_ms"] - 7_200_000)
     assert status() == "firing"
+
+
+@pytest.mark.parametrize(
+    "url",
+    [URL, f"ntfy+{URL}", "smtp://mail.example?from=a@example.com&to=b@example.com", "https://needs-upgrade.invalid/#x"],
+)
+def test_a_stored_url_keeps_its_format_and_is_http_for_older_processes(site: Site, url: str) -> None:
+    assert post(site, "receivers", name="ops", url=url).status_code == 204
+    [endpoint] = endpoints("ours")
+    assert (endpoint.address, endpoint.message_format) == parse_receiver_url(url)
+    assert parse_address(TenantReceiver.objects.get().url).host.endswith(".invalid") is (url != URL)

@@ -6,8 +6,6 @@ may not list the bucket.
 
 from __future__ import annotations
 
-import datetime
-import ipaddress
 import re
 import ssl
 import threading
@@ -16,9 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from tests.support.cluster.certificates import write_certificate
 
 BUCKET = "profiles"
 KEY_ID, SECRET, TOKEN = "temporary-key", "temporary-secret", "temporary-token"
@@ -40,7 +36,7 @@ class StrictS3:
     parts: dict[str, dict[int, bytes]] = field(default_factory=dict)  #: parts of incomplete multipart uploads
 
     def __post_init__(self) -> None:
-        certificate, key = self._certificate()
+        certificate, key = write_certificate(self.folder)
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.daemon_threads = True
         self._server.store = self  # type: ignore[attr-defined]
@@ -69,27 +65,6 @@ class StrictS3:
             "AWS_CA_BUNDLE": str(self.ca_file),
             "AWS_ENDPOINT_URL_STS": self.endpoint,
         }
-
-    def _certificate(self) -> tuple[Path, Path]:
-        key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "127.0.0.1")])
-        now = datetime.datetime.now(datetime.UTC)
-        made = (
-            x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-            .not_valid_before(now - datetime.timedelta(days=1))
-            .not_valid_after(now + datetime.timedelta(days=1))
-            .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), False)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
-            .sign(key, hashes.SHA256())
-        )
-        files = self.folder / "certificate.pem", self.folder / "key.pem"
-        files[0].write_bytes(made.public_bytes(serialization.Encoding.PEM))
-        files[1].write_bytes(
-            key.private_bytes(
-                serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-            )
-        )
-        return files
 
 
 class _Handler(BaseHTTPRequestHandler):

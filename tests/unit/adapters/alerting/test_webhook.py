@@ -112,3 +112,18 @@ def test_forbidden_networks_apply_to_the_resolved_address(host: str, networks: s
 def test_retry_after_is_read_as_seconds_or_as_a_date(header: str, seconds: int) -> None:
     with serving(ScriptedResponse(429, "", (("Retry-After", header),))) as chat:
         assert post(parse_address(chat.url), "", {}, {}).retry_after_seconds == seconds
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "seconds"),
+    [
+        (429, {"Retry-After": "3061", "X-RateLimit-Reset-After": "4"}, 4),
+        (429, {"Retry-After": "4", "X-RateLimit-Reset-After": "3.06"}, 3.06),
+        (429, {"Retry-After": "870", "X-RateLimit-Global": "true"}, 0),
+        (429, {"Retry-After": "4", "X-RateLimit-Reset-After": "-1"}, 0),
+        (404, {"X-RateLimit-Reset-After": "4"}, 0),
+    ],
+)
+def test_discords_pause_is_read_in_seconds(status: int, headers: dict[str, str], seconds: float) -> None:
+    with serving(ScriptedResponse(status, "", tuple(headers.items()))) as chat:
+        assert post(parse_address(chat.url), "", {}, {}).retry_after_seconds == seconds
