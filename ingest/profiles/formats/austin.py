@@ -7,6 +7,7 @@ three numbers per line: time, an idle flag and the memory delta.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -49,15 +50,17 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     }
     trees = {one: StackTree((meanings[one].sample_type,), limits) for one in wanted}
     stacks = {one: ThreadStacks(tree, _THREAD, data, of_python) for one, tree in trees.items()}
-    freed_bytes = 0
+    dropped = Counter[str]()
     for stack, numbers in _lines(data):
         for one, value in _values(numbers, mode):
             if value > 0:
                 trees[one].add(stacks[one].node(stack), value)
             elif one == _MEMORY:
-                freed_bytes -= value
+                dropped["freed_bytes"] -= value
+            elif value:
+                dropped["negative_times"] += 1
     first, *others = (_converted(meanings[one], tree, hints, duration_ns) for one, tree in trees.items())
-    return [replace(first, dropped={"freed_bytes": freed_bytes}) if freed_bytes else first, *others]
+    return [replace(first, dropped=dict(+dropped)), *others]
 
 
 def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:

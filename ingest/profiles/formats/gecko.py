@@ -17,6 +17,7 @@ Each sample represents one sampling interval, multiplied by its weight.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate
 from typing import TypeVar
@@ -98,9 +99,15 @@ class _Tables(msgspec.Struct, rename="camel"):
     sources: _Sources | None = None
 
 
+class _Allocations(msgspec.Struct):
+    length: int = 0
+
+
 class _Thread(_Tables, kw_only=True, rename="camel"):
     name: str
     samples: _Samples
+    js_allocations: _Allocations | None = None
+    native_allocations: _Allocations | None = None
 
 
 class _Library(msgspec.Struct):
@@ -143,7 +150,10 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
         raise malformed(f"the interval between samples is {profile.meta.interval} ms, which is out of range")
     interval_ns = round(profile.meta.interval * NS_PER_MS)
     found: dict[str, tuple[Meaning, StackTree]] = {}
+    dropped = Counter[str]()
     for thread in profile.threads:
+        dropped["samples_without_stack"] += thread.samples.stack.count(None)
+        dropped["allocations"] += sum(one.length for one in (thread.js_allocations, thread.native_allocations) if one)
         weighed = thread.samples.weight_type or _SAMPLES
         if weighed not in found:
             meaning = _meaning(weighed, hints, interval_ns)
@@ -161,9 +171,11 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
     full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
     return [
         ConvertedProfile(
-            ((LABEL_NAME, meaning.metric_name),), tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
+            ((LABEL_NAME, meaning.metric_name),),
+            tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns()),
+            {} if index else dict(+dropped),
         )
-        for meaning, tree in full
+        for index, (meaning, tree) in enumerate(full)
     ]
 
 

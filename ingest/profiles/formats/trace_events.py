@@ -105,6 +105,8 @@ def spans_of(events: Iterable[SpanEvent], tree: StackTree, skipped: Counter[str]
             skipped["profiler_spans"] += 1
         elif event.ph in ("B", "E", "X"):
             of_thread[event.pid, event.tid].append(event)
+        elif not event.ph and event.name:
+            skipped["events_without_phase"] += 1
     found = {thread: _matched(those, tree, skipped) for thread, those in of_thread.items()}
     return {thread: spans for thread, spans in found.items() if spans}
 
@@ -227,6 +229,8 @@ def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) ->
         if event.ph == "X":
             duration = event.dur if event.dur is not None else event.tdur
             end_ns = _ns(_number(event.ts) + _number(duration or 0))
+            if duration is None or end_ns < start_ns:
+                skipped["spans_without_duration"] += 1
             last_ns = max(last_ns, end_ns)
             found.append(_Span(start_ns, end_ns, _frame(event, tree)))
         elif event.ph == "B":

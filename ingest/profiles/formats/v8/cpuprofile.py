@@ -60,29 +60,31 @@ def convert_cpuprofile(
         duration_us = 0
     meaning = hints.timed("wall")
     tree = StackTree((meaning.sample_type,), limits)
+    dropped = {}
     if profile.samples:
         timestamps = profile.timestamps
         deltas = profile.time_deltas or (
             [0, *(after - one for one, after in pairwise(timestamps))] if timestamps else []
         )
         add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
-    else:
-        _add_hits(tree, nodes, duration_us)
+    elif unreachable_hits := _add_hits(tree, nodes, duration_us):
+        dropped["samples_without_stack"] = unreachable_hits
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), round(duration_us * NS_PER_US))
-    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
+    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, dropped)]
 
 
-def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:
-    """Divide the duration among the nodes in proportion to their hit counts."""
+def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> int:
+    """Divide the duration among the nodes in proportion to their hit counts. Return the hits outside the tree."""
     tree_nodes = tree_nodes_of(nodes, tree, ROOT)
     hits = sum(node.hit_count for node in nodes)
     if not hits:
-        return
+        return 0
     if not duration_us:
         raise malformed("the profile has neither samples nor a duration")
     for node in nodes:
         if node.id in tree_nodes:
             tree.add(tree_nodes[node.id], round(duration_us * NS_PER_US * node.hit_count / hits))
+    return sum(node.hit_count for node in nodes if node.id not in tree_nodes)
 
 
 def _nodes_below(head: _Head) -> list[Node]:
