@@ -4,7 +4,7 @@ from ingest.models.access import MAX_TOKENS, ApiToken, AuditEntry, Membership
 from ingest.models.alertmanager import AlertmanagerRecord
 from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, RollupRecord
 from ingest.models.debuginfo import DebugFileRecord
-from ingest.models.findings import AttentionRecord, PutAsideRecord
+from ingest.models.findings import AttentionRecord, CheckRecord, PutAsideRecord
 from ingest.models.incidents import DestinationRecord, IncidentDelivery, IncidentRecord
 from ingest.models.installation import InstallationRecord, RosterRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
@@ -21,6 +21,7 @@ __all__ = [
     "AttentionRecord",
     "AuditEntry",
     "BlockRecord",
+    "CheckRecord",
     "CompactionJob",
     "DebugFileRecord",
     "DestinationRecord",

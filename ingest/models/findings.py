@@ -8,13 +8,30 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class AttentionRecord(models.Model):
-    """The findings of the latest scan of a tenant's profiles."""
+    """The lock for a tenant's findings and incidents. Versions up to 0.11 also store all findings here."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
-    state = models.BinaryField(help_text="State of ingest.insights.findings.watch, as MessagePack.")
+    state = models.BinaryField(help_text="The findings of an earlier version, as MessagePack.")
 
     def __str__(self) -> str:
         return self.tenant
+
+
+class CheckRecord(models.Model):
+    """The last run of one check for one subject. The empty tenant has the last round of each lane."""
+
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES)
+    name = models.CharField(max_length=32)
+    subject = models.CharField(max_length=16, help_text="A hash, because a service may have any name.")
+    tried_ms = models.BigIntegerField()
+    failing_ms = models.BigIntegerField(default=0, help_text="Since when the check has failed, or 0.")
+    document = models.BinaryField(help_text="A row of ingest.insights.findings.state, as MessagePack.")
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["tenant", "name", "subject"], name="one_row_per_check")]
+
+    def __str__(self) -> str:
+        return f"{self.name} of {self.tenant}"
 
 
 class PutAsideRecord(models.Model):

@@ -14,7 +14,8 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
+from ingest.insights.findings.findings import Finding, Sparkline
+from ingest.insights.findings.kinds import FINDING_LABELS, FindingKind
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
@@ -29,24 +30,6 @@ from ingest.ui.views import origin
 from ingest.wiring.findings import dismiss, get_findings, take_back
 from ingest.wiring.incidents import notifies_no_one
 
-#: The label shown for each kind of finding.
-_NAMES: Final = {
-    FindingKind.SERVER: "server",
-    FindingKind.ALERT: "alert",
-    FindingKind.DOWN: "crashing",
-    FindingKind.SATURATED: "saturated",
-    FindingKind.STUCK: "stuck",
-    FindingKind.LIMIT: "limit",
-    FindingKind.DEATH: "died",
-    FindingKind.RELEASE: "slower",
-    FindingKind.RISE: "slower",
-    FindingKind.MEMORY: "memory",
-    FindingKind.STALL: "stall",
-    FindingKind.LOAD: "load",
-    FindingKind.ROLLBACK: "rollback",
-    FindingKind.REFUSED: "rejected",
-    FindingKind.SILENT: "silent",
-}
 _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 
@@ -132,7 +115,7 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
             return path
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
-    kind = _NAMES[one.kind]
+    kind = FINDING_LABELS[one.kind]
     if one.is_failing:
         kind = "down" if one.kind is FindingKind.DOWN else "failing"
     since = as_datetime(one.since_ms)

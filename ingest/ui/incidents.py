@@ -16,7 +16,7 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.incidents import IncidentsQuery
-from ingest.insights.incidents.symptoms import SymptomKind
+from ingest.insights.findings.kinds import SYMPTOM_TRAITS
 from ingest.insights.incidents.tracking import Incident
 from ingest.insights.incidents.wording import cause, duration, effects, headline, plain, symptom_path
 from ingest.profiles.reasons import Rejection
@@ -26,8 +26,6 @@ from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.tenancy import with_tenant
 from ingest.wiring.incidents import get_history, get_incident, get_ongoing, get_silences
 
-#: The badges that differ from the name of the kind.
-_BADGES: Final = {SymptomKind.SLOW: "slower", SymptomKind.DYING: "died"}
 #: An incident's further rows are folded away, so that several incidents fit on one screen.
 _MAX_OPEN_ROWS: Final = 4
 
@@ -103,7 +101,7 @@ def incident_cards(
 def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     subject, unused = next(headline(incident)).text, dict(findings)
     for symptom in incident.symptoms:
-        kind = "over" if symptom.is_over and not incident.quiet_ms else _BADGES.get(symptom.kind, symptom.kind.value)
+        kind = "over" if symptom.is_over and not incident.quiet_ms else SYMPTOM_TRAITS[symptom.kind].label
         row = {
             "kind": kind,
             "badge": kind,

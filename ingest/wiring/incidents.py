@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -27,7 +27,7 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, NS_PER_MS
 from ingest.wiring import processes, receivers, rules, silences
 from ingest.wiring.once import once
 
@@ -48,27 +48,21 @@ name_destination = destination_records.name_destination
 # ------------------------------------------------------------------------------------------------------------ worker
 
 
-def follow_incidents(active_tenants: Collection[str]) -> None:
-    """Turn the stored findings into incidents, and queue the due messages. Errors are logged; the next tick retries."""
+def follow(tenant: str, is_active: bool, is_unsettled: bool) -> None:
+    """Turn a tenant's stored findings into incidents, and queue the due messages. The next tick retries."""
     try:
-        unsettled = incident_records.unsettled_tenants()
-    except UnavailableError as error:
-        log.warning("incidents_not_tracked", problem=str(error))
-        return
-    for tenant in sorted({*active_tenants, *unsettled}):
+        findings = finding_records.read_state(tenant).findings if is_active else []
+        if not (is_unsettled or symptoms_of(findings, _now_ms())):
+            return
         try:
-            state = finding_records.read_state(tenant)
-            findings = state.findings if tenant in active_tenants else []
-            if state.may_have_incidents:
-                _match_destinations(tenant)
-            if tenant in unsettled or symptoms_of(findings, _now_ms()):
-                update(tenant, findings, _now_ms())
-                notifiers = {notifier.receiver.name: notifier for notifier in rules.notifiers_of(tenant)}
-                for receiver, incident_id, pending in due_notifications(tenant, _now_ms):
-                    if receiver in notifiers:
-                        notifiers[receiver].take((tenant, incident_id), pending)
-        except (UnavailableError, RetryLaterError) as error:
-            log.warning("incidents_not_tracked", tenant=tenant, problem=str(error))
+            update(tenant, findings, _now_ms())
+        finally:  # messages that are already due do not depend on it
+            notifiers = {notifier.receiver.name: notifier for notifier in rules.notifiers_of(tenant)}
+            for receiver, incident_id, pending in due_notifications(tenant, _now_ms):
+                if receiver in notifiers:
+                    notifiers[receiver].take((tenant, incident_id), pending)
+    except (UnavailableError, RetryLaterError) as error:
+        log.warning("incidents_not_tracked", tenant=tenant, problem=str(error))
 
 
 def update(tenant: str, findings: Sequence[Finding], now_ms: int) -> None:
@@ -101,6 +95,7 @@ def delete_expired() -> None:
     """Apply retention and deletions to the stored incidents. Errors are logged."""
     try:
         incident_records.delete_expired(_periods, _now_ms())
+        finding_records.delete_outdated(_now_ms() - 7 * MS_PER_DAY)
         destination_records.delete_unused(_now_ms())
     except UnavailableError as error:
         log.warning("incidents_not_expired", problem=str(error))
@@ -111,7 +106,8 @@ def _subscribers(tenant: str) -> dict[str, ReceiverEndpoint]:
     return {endpoint.named.key: endpoint for endpoint in endpoints if receivers.gets_incidents(endpoint.named)}
 
 
-def _match_destinations(tenant: str) -> None:
+def update_destinations(tenant: str) -> None:
+    """Match a tenant's destinations to its services, if that is due. Errors are logged."""
     due_seconds: dict[str, float] = once("destination_matches", dict)
     if (started := time.monotonic()) < due_seconds.get(tenant, started):
         return

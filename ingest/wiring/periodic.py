@@ -10,9 +10,9 @@ from ingest.adapters.redis.clocks import ClockWatch
 from ingest.operations.periodic import BackgroundRunner, PeriodicRunner
 from ingest.wiring import (
     catalogue,
+    checks,
     compaction,
     debuginfo,
-    findings,
     incidents,
     own_metrics,
     processes,
@@ -83,7 +83,7 @@ def evaluate_rules() -> None:
 
 def judge_findings() -> None:
     """Analyse the tenants' profiles for findings to show on the home page."""
-    once("findings_rounds", lambda: BackgroundRunner("findings", findings.judge)).start_round()
+    checks.start_round()
 
 
 def _send_reports() -> None:

@@ -5,20 +5,27 @@ All functions raise UnavailableError if the database is unavailable.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
 
 import msgspec
+import xxhash
+from django.db import transaction
 from django.db.models import Max
 
+from ingest.adapters.alerting.earlier_findings import rows_of_blob
 from ingest.adapters.db.database import database
+from ingest.insights.findings.checks import CHECKS, SERVICES, Check
 from ingest.insights.findings.findings import Dismissal, Finding
-from ingest.insights.findings.watch import FindingsState
-from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
+from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges
+from ingest.models import AttentionRecord, BlockRecord, CheckRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 
 #: Dismissals older than this are deleted. By then the dismissed finding is no longer shown anyway.
 _RETENTION_MS: Final = 90 * 86_400_000
-_state = msgspec.msgpack.Decoder(FindingsState)
+_ROW: Final[Any] = CheckRow
+_DECODERS: Final = {check.name: msgspec.msgpack.Decoder(_ROW[check.state_type]) for check in CHECKS}
 
 
 def stored_since(since_ms: int) -> dict[str, int]:
@@ -28,20 +35,92 @@ def stored_since(since_ms: int) -> dict[str, int]:
         return {tenant: last_ns // 1_000_000 for tenant, last_ns in rows.annotate(Max("max_time_ns"))}
 
 
-def read_state(tenant: str) -> FindingsState:
-    """Return the result of the last check, or an empty state if no result is stored or its format is outdated."""
-    with database(UnavailableError):
-        row = AttentionRecord.objects.filter(tenant=tenant).first()
-    try:
-        return FindingsState() if row is None else _state.decode(bytes(row.state))
-    except msgspec.MsgspecError:
-        return FindingsState()
+@contextmanager
+def tenant_lock(tenant: str) -> Iterator[None]:
+    """Run a transaction that no other worker runs for this tenant at the same time."""
+    with database(UnavailableError), transaction.atomic():
+        # An update is a row lock that works in SQLite too.
+        while not AttentionRecord.objects.filter(tenant=tenant).update(tenant=tenant):
+            AttentionRecord.objects.bulk_create([AttentionRecord(tenant=tenant, state=b"")], ignore_conflicts=True)
+        yield
 
 
-def write_state(tenant: str, state: FindingsState) -> None:
-    """Store the result of a check."""
+def read_state(tenant: str, checks: Iterable[Check] = CHECKS) -> FindingsState:
+    """Return what is needed to run some checks. Until one has run, these are the findings of the previous version."""
+    names = {SERVICES.name} | {needed.name for check in checks for needed in (check, check.follows) if needed}
     with database(UnavailableError):
-        AttentionRecord.objects.update_or_create(tenant=tenant, defaults={"state": msgspec.msgpack.encode(state)})
+        return FindingsState.of(list(_rows(tenant, names)) or _earlier_rows(tenant))
+
+
+def save(tenant: str, known: FindingsState, changes: RowChanges) -> None:
+    """Store the results of a run that began with ``known``. A row that another worker has changed meanwhile stays."""
+    with tenant_lock(tenant):
+        _write(tenant, _earlier_rows(tenant))
+        stored = FindingsState.of(_rows(tenant, {key.check for key in changes}))
+        own = {key: row for key, row in changes.items() if stored.row(key).tried_ms == known.row(key).tried_ms}
+        _write(tenant, filter(None, own.values()))
+        obsolete = [_subject(key) for key, row in own.items() if row is None]
+        CheckRecord.objects.filter(tenant=tenant, subject__in=obsolete).delete()
+
+
+def record_round(lane: str, now_ms: int) -> None:
+    """Record that a lane has gone through all tenants."""
+    with database(UnavailableError):
+        _write("", [CheckRow(CheckKey(lane), tried_ms=now_ms)])
+
+
+def have_run(lanes: Collection[str], checks: Collection[str], since_ms: int) -> bool:
+    """Return whether each lane has had a round since a time, and none of ``checks`` has failed ever since."""
+    with database(UnavailableError):
+        recent = CheckRecord.objects.filter(tried_ms__gte=since_ms)
+        is_failing = recent.filter(name__in=checks, failing_ms__range=(1, since_ms)).exists()
+        return not is_failing and recent.filter(tenant="", name__in=lanes).count() == len(lanes)
+
+
+def delete_outdated(before_ms: int) -> None:
+    """Delete the findings that the previous version has not updated since a time. They quote profiles."""
+    with database(UnavailableError):
+        for record in AttentionRecord.objects.exclude(state=b""):
+            if all(row.tried_ms < before_ms for row in rows_of_blob(bytes(record.state))):
+                AttentionRecord.objects.filter(id=record.id).update(state=b"")
+
+
+def _rows(tenant: str, names: Collection[str]) -> Iterator[CheckRow[Any]]:
+    for name, document in CheckRecord.objects.filter(tenant=tenant, name__in=names).values_list("name", "document"):
+        with suppress(msgspec.MsgspecError):  # of a later version; the check starts afresh
+            yield _DECODERS[name].decode(document)
+
+
+def _earlier_rows(tenant: str) -> list[CheckRow[Any]]:
+    if CheckRecord.objects.filter(tenant=tenant).exists():
+        return []
+    return [
+        row for record in AttentionRecord.objects.filter(tenant=tenant) for row in rows_of_blob(bytes(record.state))
+    ]
+
+
+def _subject(key: CheckKey) -> str:
+    return xxhash.xxh3_64_hexdigest(msgspec.msgpack.encode(key))
+
+
+def _write(tenant: str, rows: Iterable[CheckRow[Any]]) -> None:
+    records = [
+        CheckRecord(
+            tenant=tenant,
+            name=row.key.check,
+            subject=_subject(row.key),
+            tried_ms=row.tried_ms,
+            failing_ms=row.failing_ms,
+            document=msgspec.msgpack.encode(row),
+        )
+        for row in rows
+    ]
+    CheckRecord.objects.bulk_create(
+        records,
+        update_conflicts=True,
+        unique_fields=("tenant", "name", "subject"),
+        update_fields=("tried_ms", "failing_ms", "document"),
+    )
 
 
 def aside(tenant: str, person: str) -> list[Dismissal]:

@@ -8,26 +8,24 @@ from dataclasses import dataclass
 from typing import Final
 
 import msgspec
-from django.db import transaction
 from django.db.models import Q, QuerySet
 
-from ingest.adapters.alerting.webhook import DELIVERY_SECONDS
+from ingest.adapters.alerting.earlier_findings import decode_incident, encode_incident
+from ingest.adapters.alerting.finding_records import tenant_lock
+from ingest.adapters.alerting.outbox import try_lease
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database
 from ingest.alerting.rules.evaluation import States
 from ingest.insights.incidents.expiry import is_expired
 from ingest.insights.incidents.thresholds import RECURRENCE_MS, RETENTION_MS
 from ingest.insights.incidents.tracking import Incident
-from ingest.models import AttentionRecord, IncidentDelivery, IncidentRecord
+from ingest.models import IncidentDelivery, IncidentRecord
 from ingest.profiles.retention_rules import Periods
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_DAY, MS_PER_SECOND, NS_PER_MS
+from ingest.time_units import MS_PER_DAY, NS_PER_MS
 
-#: Longer than a delivery with its one retry. It is also the pause after a receiver has rejected a message.
-LEASE_MS: Final = round(4 * DELIVERY_SECONDS * MS_PER_SECOND)
 #: A closing message is retried for this long.
 _RETRY_MS: Final = MS_PER_DAY
-_decoder = msgspec.msgpack.Decoder(Incident)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,14 +38,11 @@ class Delivery:
     sent_ms: int  #: when the receiver last accepted the opening message, or 0
     clock_ms: Callable[[], int]
 
-    def is_latest(self) -> bool:
+    def try_claim(self) -> bool:
         """Take the lease. Return False if another worker has it, or has sent the message since it was read."""
-        now_ms = self.clock_ms()
-        is_leased = Q(lease_ms__gt=now_ms, lease_ms__lte=now_ms + 10 * LEASE_MS)  # beyond that, the clock was set back
-        with database(UnavailableError):
-            return bool(self._row.filter(~is_leased, sent_ms=self.sent_ms).update(lease_ms=now_ms + LEASE_MS))
+        return try_lease(self._row.filter(sent_ms=self.sent_ms), self.clock_ms())
 
-    def keep(self, states: States) -> None:
+    def record_sent(self, states: States) -> None:
         """Record that the receiver has accepted the message."""
         with database(UnavailableError):
             if self.incident.closed_ms:
@@ -84,14 +79,13 @@ def save(
     Does nothing if another worker has changed the tenant's incidents meanwhile.
     """
     rows = IncidentRecord.objects.filter(tenant=tenant)
-    with database(UnavailableError), transaction.atomic():
-        AttentionRecord.objects.filter(tenant=tenant).update(tenant=tenant)  # a row lock that works in SQLite too
+    with tenant_lock(tenant):
         if _tracked(tenant, now_ms) != list(known):
             return
         rows.filter(key__in={old.id for old in known} - {new.id for new in updated}).delete()
         for incident in (incident for incident in updated if incident not in known):
             times = {"since_ms": incident.since_ms, "ended_ms": incident.ended_ms, "closed_ms": incident.closed_ms}
-            fields = {**times, "document": msgspec.msgpack.encode(incident)}
+            fields = {**times, "document": encode_incident(incident)}
             rows.update_or_create(tenant=tenant, key=incident.id, defaults=fields)
         firing = rows.filter(key__in=[new.id for new in updated if new.fired_ms and not new.quiet_ms]).only("id")
         outbox = [IncidentDelivery(incident=row, receiver=receiver) for row in firing for receiver in receivers]
@@ -165,4 +159,4 @@ def _unexpired(tenant: str, rows: Iterable[IncidentRecord], periods: Periods, no
 def _decoded(rows: Iterable[IncidentRecord]) -> Iterator[Incident]:
     for row in rows:
         with suppress(msgspec.MsgspecError):  # a later version may store other kinds of symptom
-            yield _decoder.decode(bytes(row.document))
+            yield decode_incident(bytes(row.document))

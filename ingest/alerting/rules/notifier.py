@@ -50,12 +50,10 @@ class Receiver:
 class StateStore(Protocol):
     """Persists the notification state of one group."""
 
-    def is_latest(self) -> bool:
-        """Return False if the group has been evaluated again in the meantime, which makes these
-        notifications obsolete.
-        """
+    def try_claim(self) -> bool:
+        """Return whether to send the notifications: they are not obsolete, and no other worker is sending them."""
 
-    def keep(self, states: States) -> None:
+    def record_sent(self, states: States) -> None:
         """Save the states, including which notifications the receivers accepted."""
 
     def try_again(self) -> None:
@@ -82,7 +80,7 @@ class PendingNotifications:
         A silenced alert stays due while it fires, and is sent if it outlasts its silence. Raises
         ReceiverUnavailableError.
         """
-        if not self.keeper.is_latest():
+        if not self.keeper.try_claim():
             return
         silences = receiver.silences(self._origin)
         delivered: dict[str, Sequence[bool]] = {}
@@ -103,7 +101,7 @@ class PendingNotifications:
         with self._lock:  # other receivers' threads update the same states
             for key, due in delivered.items():
                 self._states[key] = _mark_notified(self._states[key], due, receiver, self._now_ms)
-            self.keeper.keep(self._states)
+            self.keeper.record_sent(self._states)
 
     def _due(self, state: RuleState, receiver: Receiver) -> Sequence[bool]:
         return [is_due(alert, receiver.name, self._now_ms, receiver.again_ms) for alert in state.alerts]

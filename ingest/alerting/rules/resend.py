@@ -75,13 +75,13 @@ class _DiscardingStore:
     records: FiringRecords
     kept: StoredRuleGroup
 
-    def is_latest(self) -> bool:
+    def try_claim(self) -> bool:
         try:
             return self.records.is_unchanged(self.kept)
         except RetryLaterError:
             return True
 
-    def keep(self, states: States) -> None:
+    def record_sent(self, states: States) -> None:
         """Do nothing: only the worker that evaluates the group saves its state."""
 
     def try_again(self) -> None:

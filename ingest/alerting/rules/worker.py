@@ -248,13 +248,13 @@ class _GroupStateStore:
     worker: RuleWorker
     kept: StoredRuleGroup
 
-    def is_latest(self) -> bool:
+    def try_claim(self) -> bool:
         try:
             return self.worker.records.is_latest(self.kept)
         except RetryLaterError:
             return True
 
-    def keep(self, states: States) -> None:
+    def record_sent(self, states: States) -> None:
         try:
             self.worker.records.save_notifications(self.kept, msgspec.msgpack.encode(states))
             self.worker.remove_if_notified(self.kept, states)

@@ -13,7 +13,8 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.rest.incidents import IncidentResponse, incident_documents
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.wiring.findings import get_findings
 
 

@@ -12,7 +12,8 @@ from rest_framework.request import Request
 
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.tracking import Incident
 from ingest.insights.incidents.wording import cause, plain, summary, symptom_path
 from ingest.wiring.incidents import MAX_LISTED, get_history, get_silences

@@ -15,7 +15,8 @@ from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.groups import Rule
 from ingest.alerting.rules.hanging_calls import MEASURE_LABEL
 from ingest.alerting.rules.payloads import explore_path
-from ingest.insights.findings.findings import Finding, FindingKind, Link, Sparkline
+from ingest.insights.findings.findings import Finding, Link, Sparkline
+from ingest.insights.findings.kinds import FindingKind
 
 #: Maximum number of alerts whose labels a finding lists.
 _MAX_LISTED: Final = 6

@@ -100,7 +100,7 @@ def count_slow_calls(querier: Querier, sel: Selection, release_label: str, limit
 
 @dataclass(slots=True)
 class HourlySeriesCache:
-    """Caches each service's earlier hours. All are read once per day, and otherwise the new ones. Not thread-safe.
+    """Caches each service's earlier hours. All are read once per day, and otherwise the new ones.
 
     A series takes at most 3 kB. There is no eviction by size, because every check needs every entry in turn.
     """
@@ -129,6 +129,7 @@ class HourlySeriesCache:
                 series = {name: StepTotals(steps[-CACHED_HOURS:].table.copy()) for name, steps in hours.items()}
             except (QueryRejectedError, UnavailableError) as error:
                 log.warning("attention_not_judged", tenant=recent.tenants[0], problem=str(error))
-        self._entries = {name: entry for name, entry in self._entries.items() if entry[0] >= end_ms - MS_PER_HOUR}
-        self._entries[key] = end_ms, series
+        # Other threads may be reading the dictionary. If they replace it meanwhile, an entry is merely read again.
+        current = {name: entry for name, entry in self._entries.items() if entry[0] >= end_ms - MS_PER_HOUR}
+        self._entries = current | {key: (end_ms, series)}
         return series

@@ -9,7 +9,8 @@ from urllib.parse import urlencode
 
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import HourCount, PushStatus, Row
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
+from ingest.insights.findings.findings import Finding, Sparkline
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.thresholds import (
     RECOVERED_MINUTES,
     REJECTED_MINUTES,

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
-from ingest.insights.findings.findings import Finding, FindingKind, service_page
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Condition, Finding, service_page
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import DEATH_HOURS, LATE_DEATH_MINUTES
 from ingest.insights.process_state.deaths import Death, read_deaths, read_last_memory, read_last_stack
-from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
@@ -19,23 +21,23 @@ from ingest.text.units import elapsed, quantity, shown_ns
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
 
-def judge_deaths(reader: ProcessStateReader, tenant: str, known: Sequence[Finding], now_ms: int) -> Iterator[Finding]:
-    """Yield a finding for each service in which a process died lately. It describes the latest death.
+def check_deaths(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding for each service in which a process died lately. It describes the latest death.
 
-    The ``known`` findings stay until they expire or another process dies, so this usually takes one short query.
+    Findings stay until they expire or another process dies, so this usually takes one short query.
     """
-    start_ms = now_ms - DEATH_HOURS * MS_PER_HOUR
-    findings = {finding.subject: finding for finding in known if finding.since_ms > start_ms}
-    recent = Selection((tenant,), (), None, now_ms - LATE_DEATH_MINUTES * MS_PER_MINUTE, now_ms)
+    reader, recent = scope.reader, scope.latest(LATE_DEATH_MINUTES * MS_PER_MINUTE)
+    start_ms = recent.end_ms - DEATH_HOURS * MS_PER_HOUR
+    findings = {finding.subject: finding for finding in last.findings if finding.since_ms > start_ms}
     [rows] = reader.rows(recent, (DEATHS,), (LABEL_SERVICE_NAME,))
     latest_ms = {label_value(row.labels, LABEL_SERVICE_NAME): row.time_ms for row in rows}
     for service, time_ms in latest_ms.items():
         if service not in findings or findings[service].since_ms < time_ms:
-            sel = replace(recent, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service),))
+            sel = of_service(recent, service)
             longer = replace(sel, start_ms=start_ms)
             if deaths := read_deaths(reader, longer if reader.querier.reads_all_of(longer) else sel):
                 findings[service] = _finding(reader, sel, deaths)
-    yield from findings.values()
+    return CheckResult(tuple(findings.values()))
 
 
 def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]) -> Finding:
@@ -64,6 +66,9 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
         title=f"{len(deaths)} processes died in {period}" if earlier else "A process died",
         change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
         cause=line,
+        condition=Condition(
+            kind=SymptomKind.DYING, cause=Cause(site=stack.site, exception=stack.exception), last_ms=death.time_ms
+        ),
         text=" ".join(sentences),
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),
         since_ms=death.time_ms,

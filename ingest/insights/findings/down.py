@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.findings.findings import Finding, FindingKind, service_page
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Condition, Finding, service_page
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import DEATH_HOURS
 from ingest.insights.process_state.availability import (
     MAX_RESTART_MS,
@@ -40,18 +43,17 @@ _IS_RUN: Final = Matcher(LABEL_CALL_KIND, "=", CallKind.RUN.value)
 _IS_NO_RUN: Final = Matcher(LABEL_CALL_KIND, "!=", CallKind.RUN.value)
 
 
-def judge_down(
-    reader: ProcessStateReader,
-    tenant: str,
-    known: Mapping[str, Finding],
-    may_be_delayed: Callable[[str], bool],
-    now_ms: int,
-) -> Iterator[Finding]:
-    """Yield a finding for each service that is down. ``known`` has the previous findings by subject.
+def check_down(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding for each service that is down.
 
     This takes one query, unless a process has just died or a busy service has just had its last call.
     """
-    recent = Selection((tenant,), (), None, now_ms - 2 * MAX_RESTART_MS, now_ms)
+    return CheckResult(tuple(_findings(scope, last.by_subject)))
+
+
+def _findings(scope: CheckScope, known: Mapping[str, Finding]) -> Iterator[Finding]:
+    reader, recent = scope.reader, scope.latest(2 * MAX_RESTART_MS)
+    now_ms, has_resumed = recent.end_ms, scope.now_ms - scope.resumed_ms < OUTAGE_MS
     for service in sorted({*known, *_suspects(reader, recent)}):
         since_ms = known[service].since_ms if service in known else now_ms
         start_ms = max(since_ms - _LOOK_BACK_MS, now_ms - DEATH_HOURS * MS_PER_HOUR)
@@ -59,7 +61,7 @@ def judge_down(
         activity = _read_activity(reader, sel)
         if (outage := find_crash_loop(activity, now_ms)) is None:
             outage = find_interruption(activity, now_ms)
-            if outage is not None and service not in known and may_be_delayed(service):
+            if outage is not None and service not in known and (has_resumed or scope.sources.may_be_delayed(service)):
                 outage = find_interruption(activity, _last_upload_ms(reader, sel))
         if outage is not None and (outage.kind is not OutageKind.IDLE or _expects_requests(reader, sel, outage)):
             yield _finding(reader, sel, service, outage, since_ms if service in known else outage.since_ms)
@@ -125,16 +127,16 @@ def _with(sel: Selection, matcher: Matcher) -> Selection:
     return replace(sel, matchers=(*sel.matchers, matcher))
 
 
-def _cause(reader: ProcessStateReader, sel: Selection, crash: Crash) -> str:
+def _cause(reader: ProcessStateReader, sel: Selection, crash: Crash) -> Cause:
     stacks = reader.stacks(upload_at(sel, crash.process, crash.time_ms), FAILURES if crash.is_run else DEATHS)
     if not stacks:
-        return ""
-    stack, ending = stacks[0].stack, stacks[0].leaf.removeprefix(ENDED_PREFIX)
-    return " in ".join(filter(None, (stack.exception or ending, stack.title)))
+        return Cause()
+    stack = stacks[0].stack
+    return Cause.of_failure(stack.site, stack.exception or stacks[0].leaf.removeprefix(ENDED_PREFIX))
 
 
 def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: Outage, since_ms: int) -> Finding:
-    since, cause = f"{shown_ns(outage.since_ms * NS_PER_MS)} UTC", ""
+    since, cause = f"{shown_ns(outage.since_ms * NS_PER_MS)} UTC", Cause()
     is_down = outage.kind is not OutageKind.CRASH_LOOP
     path = service_page(service, since_ms - MS_PER_HOUR // 2)
     if outage.crashes:
@@ -143,7 +145,8 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         release, *others = {label_value(crash.process, "release") for crash in outage.crashes}
         if release and not others:
             change += f" in release {release}"
-        text = f"{service} {'is down' if is_down else 'keeps crashing'}: {change} since {since}. The last: {cause}."
+        predicate = "is down" if is_down else "keeps crashing"
+        text = f"{service} {predicate}: {change} since {since}. The last: {cause.brief_ending}."
         path = service_page(service, since_ms - MS_PER_HOUR // 2, tab="runs" if last.is_run else "deaths")
     elif outage.kind is OutageKind.VANISHED:
         change = "stopped without a shutdown"
@@ -160,7 +163,8 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         service=service,
         title="Down" if is_down else "Crash loop",
         change=change,
-        cause=cause,
+        cause=cause.brief_ending,
+        condition=Condition(kind=SymptomKind.DOWN, cause=cause, is_severe=True, is_lasting=True),
         text=text,
         path=path,
         since_ms=since_ms,

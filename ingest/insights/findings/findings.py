@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
 from typing import Final
 from urllib.parse import urlencode
 
@@ -11,35 +10,13 @@ import msgspec
 import xxhash
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
-
-#: The cause of a slowdown on an overloaded or throttled host, where every line that computes takes longer.
-CORE_WAIT = "waiting for a core"
-
-
-class FindingKind(StrEnum):
-    """The kinds of finding, most severe first."""
-
-    SERVER = "server"  #: the server is unhealthy
-    ALERT = "alert"  #: an alert is firing
-    DOWN = "down"  #: a service keeps crashing, or has stopped serving
-    SATURATED = "saturated"  #: all workers of a pool are busy
-    STUCK = "stuck"  #: calls run far longer than usual
-    LIMIT = "limit"  #: a cgroup will soon reach its memory limit
-    DEATH = "death"  #: a process crashed or was killed
-    RISE = "rise"  #: a route or task got slower, began to fail, or waits longer in its queue
-    RELEASE = "release"  #: a release got slower, or fails more often
-    MEMORY = "memory"  #: memory in use grows steadily
-    STALL = "stall"  #: an event loop is blocked again and again
-    LOAD = "load"  #: CPU usage is unusually high
-    ROLLBACK = "rollback"  #: a service has returned to an earlier release
-    REFUSED = "refused"  #: a sender's profiles are rejected
-    SILENT = "silent"  #: a sender has stopped
-
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(FindingKind)}
 
@@ -63,11 +40,15 @@ class Link(msgspec.Struct, frozen=True):
     path: str
 
 
-class DestinationShare(msgspec.Struct, frozen=True):
-    """The part of a handler's added time, or of its added failures, that is in calls to one destination."""
+class Condition(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """Makes a finding the symptom of an incident. A change of a measure has :class:`Evidence` instead."""
 
-    destination: str  #: as the profiler names it, such as ``10.0.0.7:8000``
-    share: float  #: from 0 to 1
+    kind: SymptomKind
+    cause: Cause = Cause()
+    key: str | None = None  #: identifies the symptom within its service and kind, in place of the finding's subject
+    last_ms: int = 0  #: when it was last observed; 0 if it lasts as long as the finding
+    is_severe: bool = False
+    is_lasting: bool = False  #: the detector has ruled out a burst, so the message does not wait
 
 
 class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -84,12 +65,8 @@ class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_severe: bool = False
     is_lasting: bool = False  #: the latest episode is more than a burst
     baseline_ms: tuple[int, int] = (0, 0)  #: the start and the end of the range that ``before`` describes
-    release: str = ""  #: the release with which the change began; empty if there was no deploy
-    site: CallSite | None = None  #: the line that accounts for the change
-    detail: str = ""  #: the statement, destination or library function of that line, or the exception's class
-    statement: str = ""  #: set if ``detail`` is an SQL statement
-    destinations: tuple[DestinationShare, ...] = ()  #: the largest share first
-    host: str = ""  #: the host, pod or region to which the change is confined, such as ``host web-2``
+    is_of_runs: bool = False  #: of a script
+    cause: Cause = Cause()
 
 
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -111,10 +88,12 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     #: The short form, for a row below the service. Without a title, the row shows ``text``.
     title: str = ""
     change: str = ""  #: the figure before and after
-    cause: str = ""
+    cause: str = ""  #: for display only
     is_failing: bool = False  #: for a release: calls fail more often; for a service that is down: it serves none
     handlers: tuple[Handler, ...] = ()  #: those that are stuck, occupy the workers, or were served at a death
     evidence: tuple[Evidence, ...] = ()  #: one entry per route or task that the finding covers, the worst first
+    condition: Condition | None = None
+    is_muted: bool = False  #: its series have ``phlare_notify=never``
 
     @property
     def is_silenced(self) -> bool:

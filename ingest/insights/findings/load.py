@@ -10,8 +10,9 @@ import numpy as np
 
 from ingest.insights.findings.briefs import ARROW
 from ingest.insights.findings.change_points import find_rise
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline, difference, explore
+from ingest.insights.findings.findings import Finding, Sparkline, difference, explore
 from ingest.insights.findings.hours import HourlyProfiles, Hours, drawn
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import slower
 from ingest.insights.findings.series import StepTotals, UsualAmount
 from ingest.insights.findings.thresholds import MIN_LOAD_RISE, MIN_POINTS, MIN_WEEKS, OUTLYING, WEEKS

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
+from itertools import islice
 from typing import Final
 
 import numpy as np
 
 from ingest.insights.findings.briefs import brief_sizes
-from ingest.insights.findings.findings import Finding, FindingKind, Link, Sparkline, explore, service_page
+from ingest.insights.findings.findings import Finding, Link, Sparkline, explore, service_page
 from ingest.insights.findings.hours import drawn
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.leaks import Leak, find_leaks
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.shapes import F64
 from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.insights.releases.analysis.memory import responsible_function
@@ -37,6 +40,12 @@ _LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
 _CHART_POINTS: Final = 96
 
 _Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
+
+
+def check_memory(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding about the first type of a service's memory that leaks, if any does."""
+    check = MemoryCheck(scope.sources.querier, scope.tenant, scope.sent.cpu, scope.now_ms, scope.service)
+    return last.followed_by(islice(filter(None, map(check.finding, scope.sent.memory)), 1))
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,10 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.findings.briefs import ARROW
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline, service_page
+from ingest.insights.findings.findings import Condition, Finding, Sparkline, service_page
 from ingest.insights.findings.hours import drawn
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import (
     LIMIT_BLOCKS,
     LIMIT_HORIZON_FACTOR,
@@ -18,9 +20,6 @@ from ingest.insights.findings.thresholds import (
     NEARLY_FULL,
 )
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups
-from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
 from ingest.text.units import counted, quantity
@@ -64,15 +63,18 @@ def forecast(cgroup: CgroupMemory) -> LimitForecast | None:
     return None
 
 
-def judge_memory_limit(reader: ProcessStateReader, tenant: str, service: str, now_ms: int) -> Finding | None:
-    """Return a finding about the cgroup of a service that will reach its limit first, or None."""
+def check_memory_limit(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding about the cgroup of a service that will reach its limit first, if there is one."""
+    reader, service, now_ms = scope.reader, scope.service, scope.now_ms
     start_ms = now_ms - (max(LIMIT_WINDOW_MINUTES) + 2) * MS_PER_MINUTE
-    sel = Selection((tenant,), (Matcher(LABEL_SERVICE_NAME, "=", service),), None, start_ms, now_ms)
+    sel = Selection((scope.tenant,), scope.matchers, None, start_ms, now_ms)
     current = (c for c in read_cgroups(reader, sel, _STEP_MS) if now_ms - c.usage.last_ms <= _CURRENT_MS)
     growing = [(growth, cgroup) for cgroup in current if (growth := forecast(cgroup))]
-    if not growing:
-        return None
-    growth, cgroup = min(growing, key=lambda pair: pair[0].left_ms)
+    growing.sort(key=lambda pair: pair[0].left_ms)
+    return last.followed_by(_finding(service, *pair) for pair in growing[:1])
+
+
+def _finding(service: str, growth: LimitForecast, cgroup: CgroupMemory) -> Finding:
     usage, host = cgroup.usage, host_of(cgroup.usage.labels)
     before, now, limit = (quantity(round(size), "bytes") for size in (growth.before, usage.values[-1], cgroup.limit))
     left_minutes, minutes = max(1, round(growth.left_ms / MS_PER_MINUTE)), usage.last_ms - growth.start_ms
@@ -89,6 +91,7 @@ def judge_memory_limit(reader: ProcessStateReader, tenant: str, service: str, no
         ),
         path=service_page(service, growth.start_ms - minutes, tab="memory"),
         since_ms=growth.start_ms,
+        condition=Condition(kind=SymptomKind.LIMIT),
         size=1 / left_minutes,
         chart=Sparkline(
             f"memory of the cgroup, {period}", drawn(usage.values[usage.times_ms >= growth.start_ms]), "bytes"

@@ -14,12 +14,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.findings import causes
 from ingest.insights.findings.briefs import ARROW, brief_cause, brief_change, leading_measure
 from ingest.insights.findings.findings import (
-    DestinationShare,
     Evidence,
     Finding,
-    FindingKind,
     Link,
     Sparkline,
     difference,
@@ -28,6 +27,7 @@ from ingest.insights.findings.findings import (
     service_page,
 )
 from ingest.insights.findings.hosts import read_grown_host
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
@@ -234,8 +234,8 @@ class _ReleaseFindings:
             destination = _slower_destination(change)
             by_cause[destination.detail if destination else brief_cause(change.cause) or change.handler].append(change)
         yield from (self._of_handler(worst, others, len(handlers)) for worst, *others in by_cause.values())
-        if causes := further_causes(found):
-            yield self._of_functions(replace(found, findings=tuple(causes), handlers=()), draw)
+        if functions := further_causes(found):
+            yield self._of_functions(replace(found, findings=tuple(functions), handlers=()), draw)
 
     def _title(self, change: str, names_release: bool) -> str:
         service, value = self.release.service_name, self.release.value
@@ -295,7 +295,13 @@ class _ReleaseFindings:
     def _evidence(self, change: HandlerChange, host: str) -> Evidence:
         measure = next((name for name in _SYMPTOMS if change.signs.get(name) == 1), None) or leading_measure(change)
         destination = _slower_destination(change) if measure is Measure.DURATION else None
-        cause = destination or change.cause or Cause(NO_SITE)
+        line = destination or change.cause or Cause(NO_SITE)
+        if line == change.causes.get(Measure.FAILURES):
+            cause = causes.Cause.of_failure(line.site, line.detail)
+        elif _is_statement(line, change):
+            cause = causes.Cause(site=line.site, statement=line.detail)
+        else:
+            cause = causes.Cause(site=line.site, call=line.detail, destination=line.detail if destination else "")
         return Evidence(
             handler=change.handler,
             measure=measure,
@@ -303,12 +309,7 @@ class _ReleaseFindings:
             after=change.right.mean(measure),
             since_ms=self.release.first_seen_ms,
             baseline_ms=(self.before.start_ms, self.release.first_seen_ms),
-            release=self.release.value,
-            site=None if cause.site == NO_SITE else cause.site,
-            detail=cause.detail,
-            statement=cause.detail if _is_statement(cause, change) else "",
-            destinations=(DestinationShare(destination.detail, destination.share),) if destination else (),
-            host=host,
+            cause=msgspec.structs.replace(cause, outlier=host, release=self.release.value),
         )
 
     def _outlier(self, change: HandlerChange) -> str:

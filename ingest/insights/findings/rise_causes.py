@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 
 from msgspec.structs import replace
@@ -12,13 +12,11 @@ from msgspec.structs import replace
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import finished_stacks
 from ingest.insights.calls.steps import totals_by_type
-from ingest.insights.findings.briefs import brief_cause
 from ingest.insights.findings.call_series import measure_types
-from ingest.insights.findings.findings import CORE_WAIT, DestinationShare
+from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.rise_tracking import Rise
-from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES
-from ingest.insights.releases.analysis.call_changes import Cause
+from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES, MIN_WAIT_SHARE
 from ingest.insights.releases.analysis.code_lines import (
     PathValues,
     cause_at,
@@ -41,7 +39,6 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.text.statements import short_statement
 from ingest.time_units import MS_PER_MINUTE
 
 
@@ -68,34 +65,43 @@ class RiseExplainer:
         end_ms = max(self._before.start_ms + MS_PER_MINUTE, self._after.start_ms - margin_ms) - 1
         calls, totals = self._by_release(dataclasses.replace(self._before, end_ms=end_ms))
         was_usual = totals[release] < MIN_RISES[rise.measure].above(rise.before) * calls[release]
-        return replace(rise, release=release, is_deploy=bool(release and calls.keys() - {release} and not was_usual))
+        is_deploy = bool(calls.keys() - {release}) and not was_usual
+        return replace(rise, release=release, cause=replace(rise.cause, release=release if is_deploy else ""))
 
     def with_cause(self) -> Rise:
-        """Return the rise with its line and its host. No line causes time in a queue, or an overloaded host."""
+        """Return the rise with its line and its host. If the profiles show no line, the earlier one stays."""
+        rise = self._rise
+        outlier = read_grown_host(self._querier, self._before, self._after, rise.measure)
+        return replace(rise, cause=replace(self._cause(), outlier=outlier, release=rise.cause.release))
+
+    def _cause(self) -> Cause:
+        """No line causes time in a queue, or an overloaded host."""
         rise, sides = self._rise, (self._before, self._after)
-        rise = replace(rise, outlier=read_grown_host(self._querier, *sides, rise.measure))
         if rise.measure is Measure.QUEUE_TIME:
-            return rise
+            return rise.cause
         (calls_before, total_before), (calls, total) = (map(Counter.total, self._by_release(sel)) for sel in sides)
-        if not (calls_before and calls):
-            return rise
-        if (added := total / calls - total_before / calls_before) <= 0:
-            return rise
+        if not (calls_before and calls) or (added := total / calls - total_before / calls_before) <= 0:
+            return rise.cause
         if rise.measure is Measure.DURATION and self._added_core_wait_ns((calls_before, calls)) > added / 2:
-            return replace(rise, site=None, cause=CORE_WAIT, detail=CORE_WAIT, is_statement=False, destinations=())
+            return Cause(wait=Wait.CORE)
         stacks = cache(partial(self._stacks, calls=(calls_before, calls)))
-        outgoing = stacks(OUTGOING_ERRORS if rise.measure is Measure.FAILURES else OUTGOING_DURATION)
-        rise = replace(rise, destinations=_destinations(outgoing, added))
         if rise.measure is Measure.FAILURES:
-            return _with(rise, failure_cause(*stacks(FAILURES)))
+            line = failure_cause(*stacks(FAILURES))
+            cause = Cause.of_failure(line.site, line.detail) if line else rise.cause
+            return replace(cause, destination=_destination(stacks(OUTGOING_ERRORS), added))
+        cause = self._slower_line(stacks, added) or rise.cause
+        return replace(cause, destination=_destination(stacks(OUTGOING_DURATION), added))
+
+    def _slower_line(self, stacks: Callable[[ProfileType], list[PathValues]], added: float) -> Cause | None:
         # Exact times come first, because they also name the statement or the destination.
         for profile_type in (QUERY_DURATION, OUTGOING_DURATION, WALL_TIME, CPU_TIME):
             before, after = stacks(profile_type)
             if sum(after.values()) - sum(before.values()) > added / 2 and (site := grown_line(before, after)):
-                growth = {path: max(0.0, value - before.get(path, 0.0)) for path, value in after.items()}
-                cause = cause_at(site, growth)
-                return _with(rise, cause, is_statement=any(path.leaf[:2] == (cause.detail, "<sql>") for path in after))
-        return rise
+                line = cause_at(site, {path: max(0.0, value - before.get(path, 0.0)) for path, value in after.items()})
+                if any(path.leaf[:2] == (line.detail, "<sql>") for path in after):
+                    return Cause(site=line.site, statement=line.detail)
+                return Cause(site=line.site, call=line.detail)
+        return None
 
     def _added_core_wait_ns(self, calls: Sequence[float]) -> float:
         """Return how much longer a call waits for a core, or 0 if that is because it computes more."""
@@ -129,18 +135,11 @@ class RiseExplainer:
         return list(map(path_values, compared_stacks(profiles, calls)))
 
 
-def _destinations(outgoing: Sequence[PathValues], added: float) -> tuple[DestinationShare, ...]:
-    """Return each destination's share of what was added per call. Retries and parallel calls could exceed 1."""
+def _destination(outgoing: Sequence[PathValues], added: float) -> str:
+    """Return the destination that has most of what was added per call, or an empty string."""
     growth: dict[str, float] = defaultdict(float)
     for sign, values in zip((-1, 1), outgoing, strict=True):
         for path, value in values.items():
             growth[path.leaf.function] += sign * value
-    ranked = sorted(growth.items(), key=lambda item: -item[1])
-    return tuple(DestinationShare(name, min(1.0, grown / added)) for name, grown in ranked if grown > 0)
-
-
-def _with(rise: Rise, cause: Cause | None, is_statement: bool = False) -> Rise:
-    if cause is None:
-        return rise
-    brief = brief_cause(cause._replace(detail=short_statement(cause.detail)) if is_statement else cause)
-    return replace(rise, site=cause.site, cause=brief, detail=cause.detail, is_statement=is_statement)
+    name = max(growth, key=growth.__getitem__, default="")
+    return name if growth[name] >= MIN_WAIT_SHARE * added else ""

@@ -10,7 +10,9 @@ from msgspec.structs import replace
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.briefs import brief_change
-from ingest.insights.findings.findings import Evidence, Finding, FindingKind, Link, Sparkline, endpoint, service_page
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Evidence, Finding, Link, Sparkline, endpoint, service_page
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.rise_tracking import Rise
 from ingest.insights.findings.thresholds import BURST_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
@@ -43,11 +45,18 @@ def with_rises(releases: Sequence[Finding], rises: Mapping[str, Sequence[Rise]])
 
 
 def _reports(finding: Finding, service: str, rise: Rise) -> bool:
-    if not (rise.is_deploy and finding.subject.startswith(prefix := f"{service}\0{rise.release}\0")):
+    if not rise.cause.release or finding.service != service:
         return False
-    is_listed = finding.subject == prefix + "\0".join(rise.handler) or finding.cause == rise.cause != ""
-    is_listed |= any(entry.handler == rise.handler or not entry.handler.name for entry in finding.evidence)
+    is_listed = any(
+        entry.handler == rise.handler or not entry.handler.name or _is_same_line(entry.cause, rise.cause)
+        for entry in finding.evidence
+        if entry.cause.release == rise.cause.release
+    )
     return is_listed and (finding.is_failing or rise.measure is not Measure.FAILURES)
+
+
+def _is_same_line(left: Cause, right: Cause) -> bool:
+    return left.has_line_of(right) and left.operation == right.operation
 
 
 def rise_findings(service: str, rises: Sequence[Rise]) -> Iterator[Finding]:
@@ -64,23 +73,24 @@ def rise_findings(service: str, rises: Sequence[Rise]) -> Iterator[Finding]:
 
 def _has_same_cause(worst: Rise, rise: Rise) -> bool:
     """A rise whose cause has not been looked up yet joins any other that began with it."""
-    is_alike = not rise.explained_ms or (rise.detail or rise.cause) == (worst.detail or worst.cause)
+    causes = {cause.operation or cause.wait or cause.site for cause in (worst.cause, rise.cause)}
+    is_alike = not rise.explained_ms or len(causes) == 1
     is_simultaneous = abs(rise.since_ms - worst.since_ms) < BURST_MS
     return (rise.measure, rise.handler.label) == (worst.measure, worst.handler.label) and is_simultaneous and is_alike
 
 
 def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
-    is_failing, release = rise.measure is Measure.FAILURES, rise.release if rise.is_deploy else ""
+    is_failing, release = rise.measure is Measure.FAILURES, rise.cause.release
     left, right = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
     change = HandlerChange(rise.handler, left, right, {rise.measure: 1.0}, {})
     occasion = f"after the deploy of {release}" if release else "without a deploy"
     sentences = [f"{service} got {'worse' if is_failing else 'slower'} {occasion}: {describe_handler(change)}"]
     if len(rise.episodes) > 1:
         sentences.append(f"This has happened {len(rise.episodes)} times; the figure leaves out the time in between.")
-    if rise.cause:
-        sentences.append(f"The cause is {rise.cause}.")
-    if rise.outlier:
-        sentences.append(f"The {rise.outlier} accounts for it.")
+    if rise.cause.brief:
+        sentences.append(f"The cause is {rise.cause.brief}.")
+    if rise.cause.outlier:
+        sentences.append(f"The {rise.cause.outlier} accounts for it.")
     more: tuple[Link, ...] = ()
     if others:
         overview = service_page(service, rise.since_ms, baseline=BEFORE)
@@ -89,7 +99,7 @@ def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
         path = service_page(service, min(rise.since_ms - MS_PER_HOUR, rise.baseline_ms[0] or rise.since_ms), tab="runs")
     else:
         show = "failed" if is_failing else ""
-        path = endpoint(service, rise.handler, rise.site, rise.since_ms, baseline=BEFORE, show=show)
+        path = endpoint(service, rise.handler, rise.cause.site, rise.since_ms, baseline=BEFORE, show=show)
     # Which handler is worst changes from check to check, and the id should not.
     first = min((rise, *others), key=lambda member: (member.detected_ms, member.handler))
     return Finding(
@@ -104,7 +114,7 @@ def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
         service=service,
         title=rise.handler.title + (f" and {len(others)} more" if others else "") + (release and f" in {release}"),
         change=brief_change(change),
-        cause=", on ".join(filter(None, (rise.cause, rise.outlier))),
+        cause=", on ".join(filter(None, (rise.cause.brief, rise.cause.outlier))),
         is_failing=is_failing,
         evidence=tuple(map(_evidence, (rise, *others))),
     )
@@ -132,10 +142,6 @@ def _evidence(rise: Rise) -> Evidence:
         is_lasting=rise.is_lasting,
         is_severe=rise.is_severe,
         baseline_ms=rise.baseline_ms,
-        release=rise.release if rise.is_deploy else "",
-        site=rise.site,
-        detail=rise.detail,
-        statement=rise.detail if rise.is_statement else "",
-        destinations=rise.destinations,
-        host=rise.outlier,
+        is_of_runs=rise.is_of_runs,
+        cause=rise.cause,
     )

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.totals import F64
+from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
-from ingest.insights.findings.findings import DestinationShare
 from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
 from ingest.insights.findings.severity import Severity, SlowCallCounter, suspect_rise
 from ingest.insights.findings.thresholds import (
@@ -47,7 +47,6 @@ from ingest.insights.findings.thresholds import (
     RiseSize,
 )
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 #: The minutes only have to suggest a severe rise. Its uploads decide.
@@ -55,7 +54,7 @@ _SUSPECT: Final = SUDDEN._replace(min_evidence=CLEAR_SCORE)
 
 
 class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """A rise of one measure of one handler. Version 0.10 decodes it too, and needs the fields without a default."""
+    """A rise of one measure of one handler."""
 
     handler: Handler
     measure: Measure
@@ -76,14 +75,8 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_of_runs: bool = False  #: of a script
     values: tuple[float | None, ...] = ()  #: for a chart: the mean in each minute, or in each step of a rare handler
     charted_ms: int = 0  #: the time that ``values`` cover
-    is_deploy: bool = False  #: it began with ``release``
-    explained_ms: int = 0  #: the end of the profiles from which the fields below were looked up
-    site: CallSite | None = None  #: the line that accounts for it
-    cause: str = ""  #: that line and what it calls, in short
-    detail: str = ""  #: only what it calls or raises
-    is_statement: bool = False  #: ``detail`` is SQL
-    destinations: tuple[DestinationShare, ...] = ()
-    outlier: str = ""  #: such as ``host web-2``
+    explained_ms: int = 0  #: the end of the profiles in which the cause was looked up
+    cause: Cause = Cause()
 
     @property
     def last_ms(self) -> int:

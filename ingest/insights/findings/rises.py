@@ -24,15 +24,19 @@ from ingest.insights.findings.call_series import (
 )
 from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.series import NO_STEPS, Period, StepTotals
 from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.process_state import RUNS
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
+#: The ongoing rises of a service, and the ended ones that its baselines still leave out.
+Rises = tuple[Rise, ...]
 #: Maximum number of rises whose cause is looked up in one check. The others follow in later checks.
 _MAX_EXPLAINED: Final = 8
 #: The profiler's default interval.
@@ -45,6 +49,22 @@ def recent_start_ms(service: str, now_ms: int) -> int:
     """Return the full hour from which a check reads minutes. It is one to two hours ago."""
     delay_ms = zlib.crc32(service.encode("utf-8", "surrogatepass")) % _STAGGER_MS
     return ((now_ms - delay_ms) // MS_PER_HOUR - 1) * MS_PER_HOUR
+
+
+def check_rises(scope: CheckScope, last: CheckResult[Rises]) -> CheckResult[Rises]:
+    """Return a service's rises as the state. Their findings also depend on those about its releases."""
+    sources = scope.sources
+    check = RiseCheck(
+        sources.querier,
+        sources.hours,
+        sources.kinds,
+        scope.tenant,
+        sources.release_label,
+        scope.service,
+        scope.now_ms,
+        scope.environment,
+    )
+    return CheckResult((), *check.rises(last.state or (), scope.sent.has(RUNS)))
 
 
 class RiseResult(NamedTuple):
@@ -65,6 +85,7 @@ class RiseCheck:
     release_label: str
     service: str
     now_ms: int
+    environment: tuple[Matcher, ...] = ()
 
     def rises(self, known: Sequence[Rise], has_runs: bool) -> RiseResult:
         """Return the ``known`` rises in their current state and the new ones, the worst first.
@@ -107,7 +128,8 @@ class RiseCheck:
         return RiseResult(tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises), is_suspect)
 
     def _selection(self, start_ms: int) -> Selection:
-        return Selection((self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), None, start_ms, self.now_ms)
+        matchers = Matcher(LABEL_SERVICE_NAME, "=", self.service), *self.environment
+        return Selection((self.tenant,), matchers, None, start_ms, self.now_ms)
 
     def _count_slow_calls(self, handler: Handler, period: Period, limit_ns: float) -> float | None:
         sel = self._selection(period[0])

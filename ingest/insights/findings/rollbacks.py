@@ -8,7 +8,8 @@ from typing import Final
 
 import msgspec
 
-from ingest.insights.findings.findings import Finding, FindingKind, difference
+from ingest.insights.findings.findings import Finding, difference
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import ReleaseAssessment
 from ingest.insights.releases.current import LOOK_BACK_MS, current_releases
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from ingest.insights.findings.findings import Finding, FindingKind, Link, endpoint, service_page
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Condition, Finding, Link, endpoint, service_page
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.process_state.availability import OUTAGE_MS
 from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.stacks import CodeStack
@@ -19,14 +22,12 @@ from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 
-def judge_saturation(
-    reader: ProcessStateReader, tenant: str, known: Mapping[str, Finding], now_ms: int
-) -> Iterator[Finding]:
-    """Yield a finding for each saturated pool. ``known`` has the previous findings by subject.
+def check_saturation(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding for each saturated pool. This takes one query unless a pool is saturated."""
+    return CheckResult(tuple(_findings(scope.reader, scope.latest(OUTAGE_MS - 1), last.by_subject)))
 
-    This takes one query unless a pool is saturated.
-    """
-    recent = Selection((tenant,), (), None, now_ms - OUTAGE_MS + 1, now_ms)
+
+def _findings(reader: ProcessStateReader, recent: Selection, known: Mapping[str, Finding]) -> Iterator[Finding]:
     for pool, steps in sorted(read_worker_time(reader, recent, OUTAGE_MS).items()):
         time, previous = WorkerTime.total(steps.values()), known.get("\0".join(pool))
         if time.utilization < (RELIEVED_UTILIZATION if previous else SATURATED_UTILIZATION):
@@ -91,6 +92,7 @@ def _finding(
         title=f"{subject} busy",
         change=change,
         cause=line,
+        condition=Condition(kind=SymptomKind.SATURATED, cause=Cause(site=site), is_severe=True),
         text=f"{subject} of {owner} {verb} busy; {change}.{f' Its slowest line is in {line}.' if line else ''}",
         path=endpoint(pool.service, handler, site, from_ms),
         more=(Link("Busy workers", service_page(pool.service, from_ms)),),

@@ -10,8 +10,9 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
+from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.hours import Hours, drawn
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.thresholds import SENT_HOURS, START_TOLERANCE_HOURS, STOP_TOLERANCE_HOURS, STOPPED_HOURS
 from ingest.time_units import MS_PER_HOUR
 

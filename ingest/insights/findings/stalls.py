@@ -11,7 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.insights.findings.briefs import brief_site
-from ingest.insights.findings.findings import Finding, FindingKind, Link, Sparkline, endpoint, explore
+from ingest.insights.findings.findings import Finding, Link, Sparkline, endpoint, explore
+from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import (
     MIN_STALL_STEPS,
     MIN_STALLED,
@@ -42,6 +44,14 @@ _GAP_STEPS: Final = 10
 #: The fraction of time spent in stalls is computed over at least this many steps.
 _MIN_PERIOD_STEPS: Final = 20
 _CHART_STEPS: Final = 4
+
+
+def check_stalls(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding if a service's event loop stalls again and again."""
+    querier, label = scope.sources.querier, scope.sources.release_label
+    return last.followed_by(
+        StallCheck(querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers).findings()
+    )
 
 
 class _Release(NamedTuple):

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
-from ingest.insights.findings.findings import Finding, FindingKind, Link, endpoint, service_page
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Condition, Finding, Link, endpoint, service_page
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.process_state.history import DurationHistory
-from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.thresholds import MIN_STUCK_SECONDS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.process_state import RUNNING_CALLS, age_seconds
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
@@ -22,18 +23,20 @@ from ingest.text.units import counted, elapsed, quantity
 from ingest.time_units import MS_PER_HOUR
 
 
-def judge_stuck_calls(
-    reader: ProcessStateReader, history: DurationHistory, tenant: str, now_ms: int
-) -> Iterator[Finding]:
-    """Yield a finding for each line of a service at which the oldest stuck call of a handler is.
+def check_stuck_calls(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
+    """Return a finding for each line of a service at which the oldest stuck call of a handler is.
 
     This takes one query unless a call is old enough to be stuck.
     """
-    recent = Selection((tenant,), (), None, now_ms - MAX_SNAPSHOT_AGE_MS, now_ms)
+    # Ages are rounded, so the start of a stuck call would move, and a dismissed finding would return.
+    return last.followed_by(_findings(scope.reader, scope.sources.durations, scope.latest(MAX_SNAPSHOT_AGE_MS)))
+
+
+def _findings(reader: ProcessStateReader, history: DurationHistory, recent: Selection) -> Iterator[Finding]:
     [rows] = reader.rows(recent, (RUNNING_CALLS,), (LABEL_SERVICE_NAME,), MAX_SNAPSHOT_AGE_MS + 1)
     old = (row for row in rows if (age_seconds(row.leaf) or 0) >= MIN_STUCK_SECONDS)
     for service in sorted({label_value(row.labels, LABEL_SERVICE_NAME) for row in old}):
-        sel = replace(recent, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service),))
+        sel = of_service(recent, service)
         stuck = [calls for calls in read_running(reader, history, sel) if calls.stuck]
         by_line: dict[CallSite, list[RunningCalls]] = defaultdict(list)
         for calls in with_lines(reader, sel, stuck, MIN_STUCK_SECONDS)[:MAX_SNAPSHOTS_READ]:
@@ -65,6 +68,8 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
         title=subject,
         change=f"{counted(count, 'call')}, up to {age}",
         cause=stack.title,
+        # The subject names the oldest call, which changes.
+        condition=Condition(kind=SymptomKind.STUCK, cause=Cause(site=stack.site), key=stack.title),
         subject=f"{first.service}\0{first.handler.title}",
         text=f"{counted(count, 'call')} of {subject} in {first.service} {state}. {usual}",
         path=endpoint(first.service, first.handler, None, from_ms),

@@ -179,6 +179,8 @@ INTERMITTENT_EPISODES: Final = 3
 #: After this time, and the usual time for this many calls, the new level is the usual one.
 MAX_RISE_MS: Final = 24 * MS_PER_HOUR
 MAX_RISE_CALLS: Final = 7
+#: A route waits for a destination or a pool if that has this share of its added time or of its failures.
+MIN_WAIT_SHARE: Final = 0.5
 #: A host accounts for a change if the others grew by at most this fraction of its growth, in total and relatively.
 MAX_OTHER_HOSTS_GROWTH: Final = 0.25
 

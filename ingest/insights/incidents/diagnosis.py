@@ -11,9 +11,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ingest.insights.findings.briefs import brief_site
-from ingest.insights.incidents.symptoms import Diagnosis, Symptom, SymptomKind
-from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY, MIN_WAIT_SHARE, ONSET_MS
+from ingest.insights.findings.causes import Cause, Wait
+from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
+from ingest.insights.incidents.symptoms import Diagnosis, Symptom
+from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY, ONSET_MS
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.stacks import CountedStack
 from ingest.insights.releases.analysis.code_lines import path_values
@@ -72,12 +74,12 @@ def diagnose(
                 _read(reader, tenant, symptom, now_ms), onward=_read_onward(reader, tenant, symptom, links)
             )
     explained = (with_diagnosis(symptom, diagnoses[symptom.key]) for symptom in symptoms)
-    return [replace(symptom, callee=links.get(symptom.destination, "")) for symptom in explained]
+    return [replace(symptom, callee=links.get(symptom.cause.destination, "")) for symptom in explained]
 
 
 def with_diagnosis(symptom: Symptom, diagnosis: Diagnosis) -> Symptom:
     """Return a symptom with the cause that its diagnosis shows."""
-    symptom, evidence = replace(symptom, diagnosis=diagnosis), symptom.evidence
+    symptom, evidence, cause = replace(symptom, diagnosis=diagnosis), symptom.evidence, symptom.cause
     if diagnosis.pool_share >= MIN_WAIT_SHARE:
         # The route that exhausts a pool waits for it too. Unlike the others, it is also slow once it has a connection.
         if not (
@@ -86,12 +88,10 @@ def with_diagnosis(symptom: Symptom, diagnosis: Diagnosis) -> Symptom:
             and diagnosis.occupancy >= MIN_OCCUPANCY
             and evidence.after * (1 - diagnosis.pool_share) >= MIN_HOLD_FACTOR * evidence.before
         ):
-            return replace(symptom, waits_for_pool=True)
-        symptom = replace(symptom, line=brief_site(diagnosis.site), evidence=replace(evidence, site=diagnosis.site))
-    elif evidence is not None or symptom.line != brief_site(diagnosis.site):
+            return replace(symptom, cause=replace(cause, wait=Wait.POOL))
+    elif evidence is not None or not cause.has_line_of(diagnosis.busiest):
         return symptom
-    destination, statement = diagnosis.destination, diagnosis.statement
-    return replace(symptom, detail=destination or statement, destination=destination, statement=statement)
+    return replace(symptom, cause=replace(diagnosis.busiest, outlier=cause.outlier, release=cause.release))
 
 
 def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int) -> Diagnosis:
@@ -113,7 +113,7 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
     site = max(by_line, key=by_line.__getitem__, default=None)
     calls, queries, outgoing = reader.rows(sel, (CALLS, QUERIES, OUTGOING_CALLS), (), _WINDOW_MS + 1)
     destination = _operation_at(site, reader.profile(onset, OUTGOING_DURATION))
-    sent = sum(row.total for row in outgoing if row.leaf == (symptom.destination or destination))
+    sent = sum(row.total for row in outgoing if row.leaf == (symptom.cause.destination or destination))
     return Diagnosis(
         read_ms=now_ms,
         labels=labels,
@@ -121,16 +121,16 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
         occupancy=by_line.total() / NS_PER_MS / (sel.end_ms - sel.start_ms + 1),
         has_queries=bool(queries),
         fan_out=max(1, sent) / max(1, sum(row.total for row in calls)),
-        site=site,
-        destination=destination,
-        statement=_operation_at(site, reader.profile(onset, QUERY_DURATION)),
+        busiest=Cause(
+            site=site, destination=destination, statement=_operation_at(site, reader.profile(onset, QUERY_DURATION))
+        ),
     )
 
 
 def _read_onward(
     reader: ProcessStateReader, tenant: str, symptom: Symptom, links: Mapping[str, str]
 ) -> tuple[str, ...]:
-    if not (callee := links.get(symptom.destination)):
+    if not (callee := links.get(symptom.cause.destination)):
         return ()
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", callee),)
     called = read_callees(reader, Selection((tenant,), matchers, None, symptom.last_ms - _WINDOW_MS, symptom.last_ms))

@@ -12,8 +12,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from ingest.insights.findings.findings import CORE_WAIT
-from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.findings.causes import Wait
+from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import MIN_EXPLAINED, MIN_OCCUPANCY, ONSET_MS, SERVICE_WIDE_CAUSES
 from ingest.insights.service_stats.destinations import is_address
 
@@ -49,7 +50,14 @@ class _Forest:
 
 def group_symptoms(symptoms: Iterable[Symptom]) -> list[list[Symptom]]:
     """Return one group per cause: the culprit, the rest of its service, and then the others by their distance."""
-    ranked, forest = sorted(symptoms, key=_rank), _Forest()
+    ranked = sorted(symptoms, key=_rank)
+    # Staging must neither explain nor silence the trouble of production.
+    environments = ([symptom for symptom in ranked if symptom.is_muted == is_muted] for is_muted in (False, True))
+    return [group for own in environments for group in _groups(own)]
+
+
+def _groups(ranked: Sequence[Symptom]) -> list[list[Symptom]]:
+    forest = _Forest()
     by_service: dict[str, list[Symptom]] = defaultdict(list)
     for symptom in ranked:
         by_service[symptom.service].append(symptom)
@@ -59,7 +67,7 @@ def group_symptoms(symptoms: Iterable[Symptom]) -> list[list[Symptom]]:
     for symptom in reversed(ranked):
         forest.attach(symptom, _of_same_handler(symptom, by_service[symptom.service], forest))
     unexplained = [symptom for symptom in ranked if not forest.has_cause(symptom)]
-    by_resource: dict[tuple[str, ...], list[Symptom]] = defaultdict(list)
+    by_resource: dict[tuple[object, ...], list[Symptom]] = defaultdict(list)
     for symptom in unexplained:
         for resource in _resources(symptom):
             forest.attach(symptom, (other for other in by_resource[resource] if _began_together(symptom, other)))
@@ -76,7 +84,7 @@ def group_symptoms(symptoms: Iterable[Symptom]) -> list[list[Symptom]]:
 
 
 def _rank(symptom: Symptom) -> tuple[int, bool, float, float, str]:
-    return _RANKS[symptom.kind], not symptom.line, -symptom.diagnosis.occupancy, -symptom.added, symptom.key
+    return _RANKS[symptom.kind], symptom.cause.site is None, -symptom.diagnosis.occupancy, -symptom.added, symptom.key
 
 
 def _began_together(left: Symptom, right: Symptom) -> bool:
@@ -143,33 +151,33 @@ def _of_same_handler(symptom: Symptom, of_service: Sequence[Symptom], forest: _F
             # A wait in the queue precedes the call, so it explains nothing that happens in it.
             forest.has_cause(other) and other.kind is not SymptomKind.QUEUED
         )
-        if is_same and is_better and (_began_together(symptom, other) or symptom.line == other.line):
+        if is_same and is_better and (_began_together(symptom, other) or symptom.cause.has_line_of(other.cause)):
             yield other
 
 
-def _resources(symptom: Symptom) -> Iterator[tuple[str, ...]]:
+def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
     """Yield what a symptom waits for or fails in."""
-    service = symptom.service
+    service, cause = symptom.service, symptom.cause
     if symptom.waits_for_pool:
         yield "pool", service
-    elif symptom.detail == CORE_WAIT:
+    elif cause.wait is Wait.CORE:
         yield "cores", symptom.diagnosis.labels.get("host") or service
-    elif is_address(symptom.destination):
-        yield "destination", symptom.callee or symptom.destination
-    elif symptom.destination:
-        yield "client", service, symptom.destination.partition(" ")[0]
-    elif symptom.statement:
-        yield "table", service, _table(symptom.statement) or symptom.statement
-    elif symptom.line:
-        yield "line", service, symptom.line, symptom.detail
-    if symptom.kind is SymptomKind.FAILING and symptom.detail.isidentifier() and not symptom.destination:
-        yield "exception", service, symptom.detail
+    elif is_address(cause.destination):
+        yield "destination", symptom.callee or cause.destination
+    elif cause.destination:
+        yield "client", service, cause.destination.partition(" ")[0]
+    elif cause.statement:
+        yield "table", service, _table(cause.statement) or cause.statement
+    elif cause.site:
+        yield "line", service, cause.site, cause.operation
+    if symptom.kind is SymptomKind.FAILING and cause.exception and not cause.destination:
+        yield "exception", service, cause.exception
     if symptom.kind is SymptomKind.QUEUED:
         yield "queue", service, symptom.diagnosis.labels.get("queue") or ""
-    if symptom.evidence and symptom.evidence.host:
-        yield "host", symptom.evidence.host
-    if symptom.evidence and symptom.evidence.release:
-        yield "release", service, symptom.evidence.release
+    if cause.outlier:
+        yield "host", cause.outlier
+    if cause.release:
+        yield "release", service, cause.release
 
 
 def _join_service_wide(of_service: Sequence[Symptom], forest: _Forest) -> None:
@@ -187,7 +195,7 @@ def _join_by_table(symptoms: Sequence[Symptom], forest: _Forest) -> None:
     """
     by_table: dict[str, list[Symptom]] = defaultdict(list)
     for symptom in symptoms:
-        if not symptom.waits_for_pool and (table := _table(symptom.statement)):
+        if not symptom.waits_for_pool and (table := _table(symptom.cause.statement)):
             forest.attach(
                 forest.chain(symptom)[-1], (other for other in by_table[table] if _began_together(symptom, other))
             )

@@ -4,48 +4,24 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator
-from enum import StrEnum
 from typing import Final
 
 import msgspec
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.findings.briefs import brief_change, brief_site
-from ingest.insights.findings.findings import Evidence, Finding, FindingKind
-from ingest.insights.incidents.thresholds import (
-    DEATH_MS,
-    MIN_WAIT_SHARE,
-)
+from ingest.insights.findings.briefs import brief_change
+from ingest.insights.findings.causes import Cause, Wait
+from ingest.insights.findings.findings import Evidence, Finding
+from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.incidents.thresholds import DEATH_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.stacks.call_sites import CallSite
-
-
-class SymptomKind(StrEnum):
-    """The kinds of symptom. Within one handler, an earlier kind explains a later one."""
-
-    DOWN = "down"
-    SLOW = "slow"
-    STUCK = "stuck"
-    SATURATED = "saturated"
-    LIMIT = "limit"
-    DYING = "dying"
-    FAILING = "failing"
-    QUEUED = "queued"
-
 
 _OF_MEASURE: Final = {
     Measure.DURATION: SymptomKind.SLOW,
     Measure.FAILURES: SymptomKind.FAILING,
     Measure.QUEUE_TIME: SymptomKind.QUEUED,
-}
-_OF_FINDING: Final = {
-    FindingKind.DOWN: SymptomKind.DOWN,
-    FindingKind.SATURATED: SymptomKind.SATURATED,
-    FindingKind.STUCK: SymptomKind.STUCK,
-    FindingKind.LIMIT: SymptomKind.LIMIT,
-    FindingKind.DEATH: SymptomKind.DYING,
 }
 
 
@@ -60,9 +36,7 @@ class Diagnosis(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     occupancy: float = 0.0  #: the mean number of running calls, without those that wait for a connection
     has_queries: bool = False
     fan_out: float = 1.0  #: calls to the destination that it waits for, per call
-    site: CallSite | None = None  #: the line with most of the time outside the pool
-    destination: str = ""  #: what that line calls
-    statement: str = ""  #: what that line executes
+    busiest: Cause = Cause()  #: the line with most of the time outside the pool, and its destination or statement
     onward: tuple[str, ...] = ()  #: the services that its callee calls
 
 
@@ -76,22 +50,25 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     finding: str = ""  #: its id
     title: str = ""
     change: str = ""
-    line: str = ""  #: such as ``price (inventory.py:17)``
-    detail: str = ""  #: what the line calls, executes or raises
-    destination: str = ""  #: what the handler waits for
-    callee: str = ""  #: the service behind that destination, if it is known
-    statement: str = ""
-    waits_for_pool: bool = False
+    cause: Cause = Cause()
+    callee: str = ""  #: the service behind the cause's destination, if it is known
     since_ms: int
     episode_ms: int  #: the start of the latest episode
     last_ms: int  #: the latest time at which it was observed
     episodes: int = 1
     is_severe: bool = False
+    is_lasting: bool = False  #: its detector has ruled out a burst
+    is_muted: bool = False
     is_crash_loop: bool = False  #: down, but some calls are served
     is_over: bool = False
     evidence: Evidence | None = None  #: set for a change of a measure
     path: str = ""  #: of its finding's page, unless ``evidence`` determines an endpoint's page
     diagnosis: Diagnosis = Diagnosis()
+
+    @property
+    def waits_for_pool(self) -> bool:
+        """Whether it waits for a database connection."""
+        return self.cause.wait is Wait.POOL
 
     @property
     def is_of_task(self) -> bool:
@@ -115,25 +92,25 @@ def symptoms_of(findings: Iterable[Finding], now_ms: int) -> list[Symptom]:
 
 
 def _of_finding(finding: Finding, now_ms: int) -> Iterator[Symptom]:
-    if (kind := _OF_FINDING.get(finding.kind)) is None:
+    if (condition := finding.condition) is None:
         # A comparison of releases has no ``last_ms``: it does not say whether the trouble goes on. Its rises do.
         yield from (_of_evidence(finding, evidence) for evidence in finding.evidence if evidence.last_ms)
-    elif kind is not SymptomKind.DYING or now_ms - finding.since_ms < DEATH_MS:
-        # A finding about stuck calls is named after its oldest call, and so changes its id.
-        is_stuck = kind is SymptomKind.STUCK
+    elif (kind := condition.kind) is not SymptomKind.DYING or now_ms - finding.since_ms < DEATH_MS:
         yield Symptom(
-            key="\0".join((kind, finding.service, finding.cause if is_stuck else finding.subject)),
+            key=_key(finding, kind, finding.subject if condition.key is None else condition.key),
             kind=kind,
             service=finding.service,
             handler=next(iter(finding.handlers), None),
             finding=finding.id,
             title=finding.title,
             change=finding.change,
-            line=finding.cause,
+            cause=condition.cause,
             since_ms=finding.since_ms,
             episode_ms=finding.since_ms,
-            last_ms=finding.since_ms if kind is SymptomKind.DYING else now_ms,
-            is_severe=kind in (SymptomKind.DOWN, SymptomKind.SATURATED),
+            last_ms=condition.last_ms or now_ms,
+            is_severe=condition.is_severe,
+            is_lasting=condition.is_lasting,
+            is_muted=finding.is_muted,
             is_crash_loop=kind is SymptomKind.DOWN and not finding.is_failing,
             path=finding.path,
         )
@@ -143,22 +120,25 @@ def _of_evidence(finding: Finding, evidence: Evidence) -> Symptom:
     kind, handler = _OF_MEASURE[evidence.measure], evidence.handler
     left, right = (CallSummary.of_means(1, {evidence.measure: mean}) for mean in (evidence.before, evidence.after))
     return Symptom(
-        key="\0".join((kind, finding.service, *handler)),
+        key=_key(finding, kind, *handler),
         kind=kind,
         service=finding.service,
         handler=handler if handler.name else None,
         finding=finding.id,
         title=handler.title or "All calls",
         change=brief_change(HandlerChange(handler, left, right, {evidence.measure: 1.0}, {})),
-        line=brief_site(evidence.site),
-        detail=evidence.detail,
-        destination=next((part.destination for part in evidence.destinations if part.share >= MIN_WAIT_SHARE), ""),
-        statement=evidence.statement,
+        cause=evidence.cause,
         since_ms=evidence.since_ms,
         episode_ms=evidence.episode_ms or evidence.since_ms,
         last_ms=evidence.last_ms,
         episodes=evidence.episodes,
         is_severe=evidence.is_severe,
+        is_lasting=evidence.is_lasting,
+        is_muted=finding.is_muted,
         evidence=evidence,
-        path=finding.path if "&tab=runs&" in finding.path else "",
+        path=finding.path if evidence.is_of_runs else "",
     )
+
+
+def _key(finding: Finding, kind: SymptomKind, *subject: str) -> str:
+    return "\0".join((kind, finding.service, *subject, *["muted"] * finding.is_muted))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -10,8 +11,9 @@ import xxhash
 from msgspec.structs import replace
 
 from ingest.alerting.rules.alerts import INCIDENT_LABEL, NEVER_NOTIFY
+from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.incidents.grouping import group_symptoms
-from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import (
     CLOSING_MS,
     CULPRIT_WAIT_MS,
@@ -72,7 +74,7 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def is_muted(self) -> bool:
         """Whether the culprit's profiles ask for no notifications, as those of the demo do."""
-        return NEVER_NOTIFY in self.culprit.diagnosis.labels.items()
+        return self.culprit.is_muted or NEVER_NOTIFY in self.culprit.diagnosis.labels.items()
 
 
 def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -> list[Incident]:
@@ -83,31 +85,41 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
     closed = [incident for incident in known if incident.closed_ms]
     unclosed = [incident for incident in known if not incident.closed_ms]
     unclosed.sort(key=lambda incident: (not incident.fired_ms, incident.found_ms, incident.id))
-    previous = {symptom.key: symptom for incident in unclosed for symptom in incident.symptoms if symptom.is_over}
-    previous |= {symptom.key: symptom for incident in unclosed for symptom in incident.symptoms if not symptom.is_over}
-    members: dict[str, list[Symptom]] = {incident.id: [] for incident in unclosed}
-    # An incident that has notified keeps its culprit even if another explains it, or it would be reported as over.
-    announced = {incident.culprit.key: incident for incident in unclosed if incident.fired_ms}
+    assigned = _assigned(unclosed, closed, _carried_over(unclosed, closed, symptoms), now_ms)
+    return [*closed, *(_advanced(incident, now_ms) for incident in assigned)]
+
+
+def _carried_over(
+    unclosed: Sequence[Incident], closed: Sequence[Incident], symptoms: Iterable[Symptom]
+) -> list[Symptom]:
+    """Return the current symptoms with their past."""
+    earlier = (symptom for incident in unclosed for symptom in incident.symptoms)
+    previous = {symptom.key: symptom for symptom in sorted(earlier, key=lambda symptom: not symptom.is_over)}
     # A victim may stay listed after its incident has closed, if it has too few calls to prove its recovery.
     settled = {(symptom.key, symptom.last_ms) for incident in closed for symptom in incident.symptoms}
-    symptoms = [symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled]
+    current = (symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled)
+    return [_continued(symptom, previous.get(symptom.key)) for symptom in current]
+
+
+def _assigned(
+    unclosed: Sequence[Incident], closed: Sequence[Incident], symptoms: Sequence[Symptom], now_ms: int
+) -> Iterator[Incident]:
+    """Yield the incidents with their current symptoms. A group that continues none opens one."""
+    # An incident that has notified keeps its culprit even if another explains it, or it would be reported as over.
+    announced = {incident.culprit.key: incident for incident in unclosed if incident.fired_ms}
     recovering = {key: incident for incident in unclosed for key in _recovering_victims(incident, symptoms)}
-    opened = []
-    for group in group_symptoms(_continued(symptom, previous.get(symptom.key)) for symptom in symptoms):
-        matches = [incident for incident in unclosed if _is_continued_by(incident, group)]
-        if not matches:
-            opened.append(incident := _opened(group, closed, now_ms))
-            matches, members[incident.id] = [incident], []
+    incidents, members = list(unclosed), defaultdict[str, list[Symptom]](list)
+    for group in group_symptoms(symptoms):
+        match = next((incident for incident in unclosed if _is_continued_by(incident, group)), None)
+        if match is None:
+            incidents.append(match := _opened(group, closed, now_ms))
         for symptom in group:
-            owner = matches[0] if symptom is group[0] else recovering.get(symptom.key, matches[0])
+            owner = match if symptom is group[0] else recovering.get(symptom.key, match)
             members[announced.get(symptom.key, owner).id].append(symptom)
-    current = {symptom.key for group in members.values() for symptom in group}
-    remaining = (
-        incident
-        for incident in (*unclosed, *opened)
-        if members[incident.id] or incident.fired_ms or incident.quiet_ms or incident.culprit.key not in current
-    )
-    return [*closed, *(_advanced(_with_symptoms(incident, members[incident.id]), now_ms) for incident in remaining)]
+    current = {symptom.key for symptom in symptoms}
+    for incident in incidents:
+        if members[incident.id] or incident.fired_ms or incident.quiet_ms or incident.culprit.key not in current:
+            yield _with_symptoms(incident, members[incident.id])
 
 
 def worst_first(incidents: Iterable[Incident]) -> list[Incident]:
@@ -217,7 +229,7 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
         return False
     if culprit.kind is SymptomKind.DOWN:
         return True
-    may_get_better_cause = culprit.callee or culprit.waits_for_pool or not culprit.line
+    may_get_better_cause = culprit.callee or culprit.waits_for_pool or culprit.cause.site is None
     may_be_muted = culprit.diagnosis.has_failed and not culprit.diagnosis.labels
     if (
         may_be_muted or (may_get_better_cause and not incident.is_severe)
@@ -227,6 +239,6 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
 
 
 def _persists(symptom: Symptom) -> bool:
-    if symptom.episodes >= RECURRING_EPISODES:
+    if symptom.is_lasting or symptom.episodes >= RECURRING_EPISODES:
         return True
-    return symptom.evidence.is_lasting if symptom.evidence else symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS
+    return not symptom.evidence and symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS

@@ -9,9 +9,11 @@ from typing import Final
 
 from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.templates import Piece
+from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.findings import endpoint, service_page
+from ingest.insights.findings.kinds import SYMPTOM_TRAITS, SymptomKind
 from ingest.insights.findings.thresholds import DEATH_HOURS
-from ingest.insights.incidents.symptoms import Symptom, SymptomKind
+from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import ONSET_MS
 from ingest.insights.incidents.tracking import Incident
 from ingest.insights.service_stats.baselines import BEFORE, period_name
@@ -21,17 +23,6 @@ from ingest.text.statements import short_statement
 from ingest.text.units import counted, elapsed
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
-#: What is said about the service while an incident lasts, and afterwards.
-_PREDICATES: Final = {
-    SymptomKind.DOWN: ("is down", "was down"),
-    SymptomKind.SLOW: ("is slow", "was slow"),
-    SymptomKind.STUCK: ("has stuck calls", "had stuck calls"),
-    SymptomKind.SATURATED: ("is saturated", "was saturated"),
-    SymptomKind.LIMIT: ("is running out of memory", "was running out of memory"),
-    SymptomKind.DYING: ("is losing processes", "lost processes"),
-    SymptomKind.FAILING: ("is failing", "was failing"),
-    SymptomKind.QUEUED: ("has a backlog", "had a backlog"),
-}
 _MAX_NAMED_SERVICES: Final = 5
 _MAX_STATEMENT_CHARS: Final = 120
 
@@ -44,14 +35,16 @@ def plain(pieces: Iterable[Piece]) -> str:
 def headline(incident: Incident) -> Iterator[Piece]:
     """Yield who is in which trouble. A destination that several services wait for is the culprit itself."""
     culprit = incident.culprit
-    waiting = {symptom.service for symptom in incident.symptoms if symptom.destination == culprit.destination}
-    is_shared = culprit.evidence is not None and is_address(culprit.destination) and len(waiting) > 1
-    present, past = _PREDICATES[culprit.kind]
+    waiting = {
+        symptom.service for symptom in incident.symptoms if symptom.cause.destination == culprit.cause.destination
+    }
+    is_shared = culprit.evidence is not None and is_address(culprit.cause.destination) and len(waiting) > 1
+    present, past = SYMPTOM_TRAITS[culprit.kind][:2]
     if culprit.is_crash_loop:
         present, past = "keeps crashing", "kept crashing"
     elif culprit.kind is SymptomKind.DYING and culprit.episodes == 1:
         present = past = "had a crash"
-    yield _name((culprit.callee or culprit.destination) if is_shared else culprit.service)
+    yield _name((culprit.callee or culprit.cause.destination) if is_shared else culprit.service)
     yield _words(f" {past if incident.quiet_ms else present}")
 
 
@@ -84,17 +77,19 @@ def effects(incident: Incident) -> Iterator[Piece]:
 
 def cause(symptom: Symptom) -> Iterator[Piece]:
     """Yield the line of a symptom, what it calls or raises, and the host or release to which it is confined."""
-    detail = short_statement(symptom.detail, _MAX_STATEMENT_CHARS) if symptom.statement else symptom.detail
-    evidence = symptom.evidence
-    if symptom.kind is not SymptomKind.FAILING and (symptom.waits_for_pool or symptom.destination):
+    own = symptom.cause
+    line, detail = brief_site(own.site), short_statement(own.statement, _MAX_STATEMENT_CHARS) or own.operation
+    if symptom.kind in (SymptomKind.DOWN, SymptomKind.DYING):
+        line, detail = own.brief_ending, ""
+    elif symptom.kind is not SymptomKind.FAILING and (own.wait or own.destination):
         detail = ""
     parts = (
-        ("", "", symptom.line),
+        ("", "", line),
         (": ", "", detail),
-        (", ", "calling ", symptom.callee or symptom.destination),
-        (", ", "waiting for ", "a database connection" if symptom.waits_for_pool else ""),
-        (", ", "on ", evidence.host if evidence else ""),
-        (", ", "since release ", evidence.release if evidence else ""),
+        (", ", "calling ", symptom.callee or own.destination),
+        (", ", "waiting for ", own.wait or ""),
+        (", ", "on ", own.outlier),
+        (", ", "since release ", own.release),
     )
     for position, (separator, words, name) in enumerate(part for part in parts if part[2]):
         yield _words((separator if position else "") + words)
@@ -110,7 +105,7 @@ def summary(incident: Incident) -> Iterator[Piece]:
         yield from (_name(culprit.service), _words(" "))
     yield from _figures(culprit)
     if where := list(cause(culprit)):
-        is_site = culprit.line and culprit.kind not in (SymptomKind.DOWN, SymptomKind.DYING)
+        is_site = culprit.cause.site and culprit.kind not in (SymptomKind.DOWN, SymptomKind.DYING)
         yield from (_words(", in " if is_site else ", "), *where)
     yield _words(".")
     for symptom in incident.symptoms[1:]:
@@ -156,15 +151,15 @@ def symptom_path(incident: Incident, symptom: Symptom) -> str:
     # "The time before" also charts the onset, but must not reach back into an earlier incident.
     is_adjacent = since_ms - end_ms <= MS_PER_MINUTE and since_ms - start_ms >= symptom.last_ms - since_ms
     compared = {"baseline": BEFORE if is_adjacent or not end_ms else period_name(start_ms, end_ms)}
-    if evidence.release:
-        compared = {"release": evidence.release}
+    if symptom.cause.release:
+        compared = {"release": symptom.cause.release}
         since_ms -= MS_PER_HOUR
     if is_over:
         compared["until"] = str(symptom.last_ms)
     if symptom.handler is None:
         return service_page(symptom.service, since_ms, **compared)
     show = "failed" if symptom.kind is SymptomKind.FAILING else ""
-    return endpoint(symptom.service, symptom.handler, evidence.site, since_ms, **compared, show=show)
+    return endpoint(symptom.service, symptom.handler, symptom.cause.site, since_ms, **compared, show=show)
 
 
 def duration(incident: Incident) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Protocol, TypeVar
 
+from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.process_state.stacks import CountedStack, counted_stacks
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, fingerprint
@@ -90,8 +91,9 @@ class ProcessStateReader:
 
 
 def of_service(sel: Selection, service: str, *more: Matcher) -> Selection:
-    """Replace the matchers of a selection by that of a service, and ``more``."""
-    return replace(sel, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service), *more))
+    """Replace the matchers of a selection by that of a service, and ``more``. Staging stays apart from production."""
+    environment = (matcher for matcher in sel.matchers if matcher.name == NEVER_NOTIFY[0])
+    return replace(sel, matchers=(Matcher(LABEL_SERVICE_NAME, "=", service), *environment, *more))
 
 
 def upload_at(sel: Selection, labels: Labels, time_ms: int, more: Iterable[Matcher] = ()) -> Selection:

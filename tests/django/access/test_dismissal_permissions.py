@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ingest.adapters.alerting import finding_records
-from ingest.insights.findings.findings import Finding, FindingKind
-from ingest.insights.findings.watch import FindingsState
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from tests.django.access.conftest import Site
+from tests.support.findings.stored_incidents import store_findings
 from tests.support.site.routes import Persona
 
 FORM = "application/x-www-form-urlencoded"
@@ -18,7 +18,7 @@ def sees(site: Site, persona: Persona) -> bool:
 
 
 def test_a_member_dismisses_for_themselves_and_an_administrator_for_all(site: Site) -> None:
-    finding_records.write_state("ours", FindingsState(judged_ms=1, hourly=(ONE,)))
+    store_findings("ours", 1, (ONE,))
     seen = f"finding={ONE.id}"
     assert site.call(Persona.MEMBER, "POST", "/aside?tenant=ours", seen, FORM).status_code == 302
     assert (sees(site, Persona.MEMBER), sees(site, Persona.ADMIN)) == (False, True)
@@ -29,7 +29,7 @@ def test_a_member_dismisses_for_themselves_and_an_administrator_for_all(site: Si
 
 
 def test_the_page_of_another_tenant_reveals_nothing_of_this_tenant(site: Site) -> None:
-    finding_records.write_state("ours", FindingsState(judged_ms=1, hourly=(ONE,)))
+    store_findings("ours", 1, (ONE,))
     response = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
     assert "may not query tenant ours" in response.content.decode()
     assert ONE.text not in response.content.decode()

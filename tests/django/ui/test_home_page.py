@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import pytest
 from django.test import Client
 
-from ingest.adapters.alerting import finding_records
-from ingest.insights.findings.findings import Finding, FindingKind, Sparkline
-from ingest.insights.findings.watch import FindingsState
+from ingest.insights.findings.findings import Finding, Sparkline
+from ingest.insights.findings.kinds import FindingKind
 from ingest.wiring import processes
+from tests.support.findings.stored_incidents import store_findings
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import FixedInbox, default_settings
 
@@ -31,7 +31,7 @@ def judged(size: float = 10.0, text: str = "shop 1.5 got slower") -> Finding:
     found = Finding(
         kind=FindingKind.RELEASE, subject="shop", text=text, path="/explore?q=a", since_ms=1000, size=size, chart=chart
     )
-    finding_records.write_state("anonymous", FindingsState(judged_ms=time.time_ns() // 1_000_000, hourly=(found,)))
+    store_findings("anonymous", time.time_ns() // 1_000_000, (found,))
     return found
 
 
@@ -54,7 +54,7 @@ def test_before_the_first_profile_the_page_explains_how_to_send_one(client: Clie
 
 
 def test_without_findings_the_page_says_nothing_needs_attention(client: Client, inbox: FixedInbox) -> None:
-    finding_records.write_state("anonymous", FindingsState(judged_ms=1))
+    store_findings("anonymous", 1)
     assert "Nothing needs attention." in page(client)
 
 
@@ -72,7 +72,7 @@ def test_a_finding_is_a_link_with_a_chart_and_its_text_is_escaped(client: Client
 def test_a_chart_states_its_maximum_in_its_unit(client: Client, inbox: FixedInbox, unit: str, shown: str) -> None:
     chart = Sparkline("value", (0.001, 0.004), unit)
     found = Finding(kind=FindingKind.LOAD, subject="shop", text="shop is busy", path="/", chart=chart)
-    finding_records.write_state("anonymous", FindingsState(judged_ms=1, hourly=(found,)))
+    store_findings("anonymous", 1, (found,))
     assert f"value, up to {shown}<" in page(client)
 
 
@@ -89,7 +89,7 @@ def test_a_dismissed_finding_returns_when_clearly_worse_or_on_request(client: Cl
 
 
 def test_unreadable_profiles_are_not_reported_as_healthy(client: Client, inbox: FixedInbox) -> None:
-    finding_records.write_state("anonymous", FindingsState(judged_ms=1, problem="The limit max_query_length is 1 ms."))
+    store_findings("anonymous", 1, problem="The limit max_query_length is 1 ms.")
     found = page(client)
     assert "The profiles cannot be analysed: The limit max_query_length is 1 ms." in found
     assert "Nothing needs attention" not in found

@@ -10,16 +10,16 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from ingest.adapters.alerting import destination_records, finding_records, incident_records
+from ingest.adapters.alerting import destination_records, incident_records
 from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.notifier import AlertOrigin, Receiver
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.insights.findings.findings import Finding
-from ingest.insights.findings.watch import FindingsState
 from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
 from ingest.profiles.retention_rules import Periods, parse_retention_rules
 from ingest.text.service_lines import finding_lines, history_lines
 from ingest.wiring import incidents, processes, silences
+from tests.support.findings.stored_incidents import store_findings
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.site.fakes import FixedInbox, default_settings
@@ -39,7 +39,7 @@ class Outage:
 
     def tick(self, minute: int, findings: Sequence[Finding]) -> None:
         now_ms = self.start_ms + minute * MINUTE_MS
-        finding_records.write_state(TENANT, FindingsState(judged_ms=now_ms, hourly=tuple(findings)))
+        store_findings(TENANT, now_ms, tuple(findings))
         incidents.update(TENANT, findings, now_ms)
         of_two_workers = [due for _ in range(2) for due in incidents.due_notifications(TENANT, lambda: now_ms)]
         for name, _, pending in of_two_workers:
@@ -124,7 +124,7 @@ def test_a_message_is_sent_although_the_worker_that_took_it_was_killed(outage: O
     now_ms = outage.start_ms + 6 * MINUTE_MS
     incidents.update(TENANT, cascade(6, outage.start_ms), now_ms)
     [delivery] = incident_records.deliveries(TENANT, lambda: now_ms)
-    assert delivery.is_latest()
+    assert delivery.try_claim()
     assert outage.run(6, 6) == []
     assert outage.run(7, 9) == ["firing"]
 

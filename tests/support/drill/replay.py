@@ -6,22 +6,15 @@ from collections import deque
 from collections.abc import Iterator
 from typing import NamedTuple, cast
 
-from msgspec.structs import replace
-
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
-from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.calls.reader import CallReader
-from ingest.insights.findings.outages import judge_outages
-from ingest.insights.findings.process_state import judge_process_state
-from ingest.insights.findings.watch import FindingsState, FindingsWatch
+from ingest.insights.findings.state import FindingsState
 from ingest.insights.incidents.tracking import Incident
 from ingest.insights.incidents.watch import update_incidents
 from ingest.insights.incidents.wording import as_alert
-from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import PerCallComparer
-from ingest.insights.releases.detection import Releases
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import prepare_profile
@@ -30,6 +23,7 @@ from ingest.querier.history import History
 from ingest.storage.head.head import Head
 from tests.support.drill.recording import Recording
 from tests.support.drill.scenarios import END_SECONDS, Message
+from tests.support.findings.checks import analyse, sources_of
 from tests.support.findings.tenant import HourlySums
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.memory_sources import TENANT, MemorySources
@@ -51,21 +45,15 @@ def replay(recording: Recording) -> Iterator[Tick]:
     querier = MemorySources({"a": head}).querier()
     reader, history = ProcessStateReader(querier), cast("History", HourlySums(querier))
     comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
-    watch = FindingsWatch(
-        querier, comparer, history, Releases(querier, history), lambda *_: None, lambda: 0.0, PAUSE_MS, CallKinds("")
-    )
-    state, durations, links, incidents = FindingsState(), DurationHistory(), dict[str, str](), list[Incident]()
+    state, links, incidents = FindingsState(), dict[str, str](), list[Incident]()
+    sources = sources_of(querier, history, comparer, links=lambda: links)
     for seconds in range(TICK_SECONDS, END_SECONDS + 1, TICK_SECONDS):
         now_ms = recording.start_ms + 1000 * seconds
         while uploads and uploads[0].received_ms <= now_ms:
             received_ms, labels, pprof = uploads.popleft()
             prepared = prepare_profile(pprof, TENANT, labels, Limits(), received_ms * 10**6)
             head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
-        state = replace(
-            watch.analyse(TENANT, "version", state, {}, now_ms),
-            incidents=judge_process_state(reader, durations, TENANT, state.incidents, now_ms),
-            outages=judge_outages(reader, TENANT, state.outages, now_ms),
-        )
+        state = analyse(sources, state, now_ms)
         assert not state.failed
         if 1000 * seconds % PAUSE_MS == 0:
             links = links | match_destinations(read_traffic(reader, TENANT, now_ms))

@@ -8,12 +8,14 @@ from itertools import accumulate, pairwise, takewhile
 
 import numpy as np
 
+from ingest.insights.findings.down import check_down
 from ingest.insights.findings.findings import Finding
-from ingest.insights.findings.outages import judge_outages
-from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.findings.saturation import check_saturation
+from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.profiles import call_types, process_state
+from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, SimulatedProcess, added, at_line, tenant_of
-from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.support.querying.memory_sources import NOW_MS
 
 BEGIN, ONSET, REPAIR = -1500, -900, -400
 DAY, TICK = 86_400, 15
@@ -72,13 +74,14 @@ class SimulatedService:
 
     def findings(self, is_delayed: bool = False) -> dict[int, tuple[Finding, ...]]:
         """Run the check at every tick on what has been delivered, and return its non-empty results."""
-        tenant, known, results = tenant_of(), tuple[Finding, ...](), {}
+        tenant, down, saturated, results = tenant_of(), CheckResult(), CheckResult(), {}
         pending = sorted(self._uploads, key=lambda upload: -upload[0])
         for now in range(ONSET - int(self.random.integers(TICK)), 0, TICK):
             while pending and pending[-1][0] < now:
                 pending.pop()[1].deliver(tenant)
-            reader = ProcessStateReader(tenant.querier())
-            if known := judge_outages(reader, TENANT, known, NOW_MS + 1000 * now, lambda _: is_delayed):
+            scope = CheckScope(sources_of(tenant.querier(), may_be_delayed=lambda _: is_delayed), NOW_MS + 1000 * now)
+            down, saturated = check_down(scope, down), check_saturation(scope, saturated)
+            if known := down.findings + saturated.findings:
                 results[now] = known
         return results
 

@@ -1,16 +1,28 @@
-"""Puts an incident into the database, for tests that cannot wait for a real one."""
+"""Puts findings and incidents into the database, for tests that cannot wait for real ones."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from ingest.adapters.alerting import incident_records
+from ingest.adapters.alerting import finding_records, incident_records
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.scope import CheckResult
+from ingest.insights.findings.state import CheckKey, CheckRow
 from ingest.insights.incidents.tracking import track
 from ingest.models import IncidentDelivery, IncidentRecord
 from ingest.wiring.incidents import _subscribers
 from tests.support.findings.troubles import MINUTE_MS, cascade, linked
+
+
+def store_findings(tenant: str, judged_ms: int, findings: Sequence[Finding] = (), problem: str = "") -> None:
+    rows = (
+        CheckRow(CheckKey("services"), succeeded_ms=judged_ms, problem=problem),
+        CheckRow(CheckKey("charts"), CheckResult(tuple(findings)), judged_ms),
+    )
+    finding_records.save(tenant, finding_records.read_state(tenant), {row.key: row for row in rows})
 
 
 def store_cascade(tenant: str) -> str:

@@ -5,18 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import cast
 
-from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.findings import Finding
-from ingest.insights.findings.watch import FindingsState, FindingsWatch
-from ingest.insights.releases.detection import Releases
+from ingest.insights.findings.state import FindingsState
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import SampleType
-from ingest.querier.history import FunctionHistory, History, HistoryLine, HistoryPoint, HistoryQuery, Span
+from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.head.head import Head
+from tests.support.findings.checks import analyse, sources_of
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, Sample, push
@@ -67,11 +65,7 @@ class Tenant:
     def findings(self, minutes_ago: int = 0) -> list[Finding]:
         """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""
         querier = self.querier()
-        history = cast("History", HourlySums(querier))
-        watch = FindingsWatch(
-            querier, querier, history, Releases(querier, history), lambda *_: None, lambda: 0.0, 0, CallKinds("")
-        )
-        state = watch.analyse(TENANT, "version", FindingsState(), {}, NOW_MS - minutes_ago * MINUTE_MS)
+        state = analyse(sources_of(querier, HourlySums(querier)), FindingsState(), NOW_MS - minutes_ago * MINUTE_MS)
         assert not state.failed
         return state.findings
 

@@ -8,7 +8,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.findings import DestinationShare, Evidence, Finding, FindingKind
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.findings import Condition, Evidence, Finding
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom, symptoms_of
 from ingest.insights.incidents.tracking import Incident, track
 from ingest.profiles.calls import Handler
@@ -22,6 +24,9 @@ LINKS = {"10.0.0.1:80": "inventory", "10.0.0.2:80": "orders"}
 def rise(service: str, route: str, minutes: float = 5, calls: str = "", sql: str = "", **fields: Any) -> Finding:
     """Return a slowdown from 28 to 798 ms that was last seen ``minutes`` after its start."""
     since_ms = fields.setdefault("since_ms", START_MS)
+    cause = Cause(
+        site=CallSite(route.strip("/"), f"/srv/{service}.py", 17), call=calls, statement=sql, destination=calls
+    )
     defaults = {
         "handler": Handler("route", route, "GET"),
         "measure": Measure.DURATION,
@@ -29,10 +34,7 @@ def rise(service: str, route: str, minutes: float = 5, calls: str = "", sql: str
         "after": 798e6,
         "last_ms": since_ms + round(minutes * MINUTE_MS),
         "baseline_ms": (since_ms - 30 * MINUTE_MS, since_ms),
-        "site": CallSite(route.strip("/"), f"/srv/{service}.py", 17),
-        "detail": calls or sql,
-        "statement": sql,
-        "destinations": (DestinationShare(calls, 0.9),) if calls else (),
+        "cause": replace(cause, **{name: fields.pop(name) for name in Cause.__struct_fields__ if name in fields}),
     }
     is_lasting = defaults["last_ms"] - fields.get("episode_ms", since_ms) > 4 * MINUTE_MS
     evidence = Evidence(**defaults | fields, is_lasting=is_lasting)
@@ -40,12 +42,26 @@ def rise(service: str, route: str, minutes: float = 5, calls: str = "", sql: str
     return Finding(kind=FindingKind.RISE, subject=subject, service=service, text=text, path="/", evidence=(evidence,))
 
 
-def outage(kind: FindingKind, service: str, since_ms: int = START_MS, route: str = "") -> Finding:
+def outage(kind: FindingKind, service: str, since_ms: int = START_MS, route: str = "", **cause: Any) -> Finding:
     """Return a finding that has no evidence, such as a death."""
     handlers = (Handler("route", route, "GET"),) if route else ()
-    texts = {"text": "", "path": "/service?service=x", "title": kind.value, "cause": "main (app.py:1)"}
+    texts = {"text": "", "path": "/service?service=x", "title": kind.value}
+    condition = Condition(
+        kind=SymptomKind.DYING if kind is FindingKind.DEATH else SymptomKind(kind),
+        cause=Cause(**{"site": CallSite("main", "app.py", 1), **cause}),
+        last_ms=since_ms if kind is FindingKind.DEATH else 0,
+        is_severe=kind in (FindingKind.DOWN, FindingKind.SATURATED),
+        is_lasting=kind is FindingKind.DOWN,
+    )
     return Finding(
-        kind=kind, subject=service, service=service, since_ms=since_ms, handlers=handlers, is_failing=True, **texts
+        kind=kind,
+        subject=service,
+        service=service,
+        since_ms=since_ms,
+        handlers=handlers,
+        is_failing=True,
+        condition=condition,
+        **texts,
     )
 
 
@@ -59,7 +75,7 @@ def cascade(minutes: float, since_ms: int = START_MS) -> list[Finding]:
 
 def linked(findings: Iterable[Finding], now_ms: int = START_MS) -> list[Symptom]:
     return [
-        replace(symptom, callee=LINKS.get(symptom.destination, ""), diagnosis=Diagnosis(read_ms=now_ms))
+        replace(symptom, callee=LINKS.get(symptom.cause.destination, ""), diagnosis=Diagnosis(read_ms=now_ms))
         for symptom in symptoms_of(findings, now_ms)
     ]
 

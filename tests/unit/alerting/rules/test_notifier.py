@@ -41,10 +41,10 @@ class StateRecorder:
     tries: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(0))
     saved: threading.Event = field(default_factory=threading.Event)
 
-    def is_latest(self) -> bool:
+    def try_claim(self) -> bool:
         return self.is_newest
 
-    def keep(self, states: States) -> None:
+    def record_sent(self, states: States) -> None:
         self.states = dict(states)
         self.saved.set()
 

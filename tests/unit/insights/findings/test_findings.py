@@ -8,7 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from ingest.insights.findings.findings import Dismissal, Finding, FindingKind, worst_first
+from ingest.insights.findings.findings import Dismissal, Finding, worst_first
+from ingest.insights.findings.kinds import FindingKind
 
 SLOWER = Finding(kind=FindingKind.RELEASE, subject="shop 1.5", text="slower", path="/explore", since_ms=1000, size=10.0)
 SEEN = Dismissal(SLOWER.id, SLOWER.size, 2000)

@@ -7,7 +7,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.memory import MemoryCheck
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_HOUR

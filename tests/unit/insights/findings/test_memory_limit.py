@@ -8,12 +8,13 @@ from collections.abc import Callable
 import numpy as np
 import pytest
 
-from ingest.insights.findings.findings import FindingKind
-from ingest.insights.findings.memory_limit import judge_memory_limit
-from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.memory_limit import check_memory_limit
+from ingest.insights.findings.scope import CheckResult, CheckScope
+from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.tenant import Tenant
-from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.support.querying.memory_sources import NOW_MS
 
 pytestmark = pytest.mark.slow
 
@@ -29,8 +30,12 @@ def running_for(minutes: int, usage_mib: Callable[[float], float]) -> Tenant:
 
 
 def warned_at(minutes: int, usage_mib: Callable[[float], float]) -> list[int]:
-    reader, start_ms = ProcessStateReader(running_for(minutes, usage_mib).querier()), NOW_MS - 60_000 * minutes
-    return [at for at in range(1, minutes + 1) if judge_memory_limit(reader, TENANT, "shop", start_ms + 60_000 * at)]
+    sources, start_ms = sources_of(running_for(minutes, usage_mib).querier()), NOW_MS - 60_000 * minutes
+    return [
+        at
+        for at in range(1, minutes + 1)
+        if check_memory_limit(CheckScope(sources, start_ms + 60_000 * at, "shop"), CheckResult()).findings
+    ]
 
 
 def test_a_fast_leak_is_reported_without_a_break_from_half_an_hour_before_the_limit() -> None:

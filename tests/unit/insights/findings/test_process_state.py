@@ -7,16 +7,19 @@ from itertools import count
 
 import pytest
 
-from ingest.insights.findings.findings import Finding, FindingKind
-from ingest.insights.findings.process_state import judge_process_state
+from ingest.insights.findings.deaths import check_deaths
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.scope import CheckResult, CheckScope
+from ingest.insights.findings.stuck_calls import check_stuck_calls
 from ingest.insights.process_state.documents import deaths_document
-from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.process_state import HEAP_PEAK
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
@@ -29,9 +32,11 @@ SECOND_PROCESS = (("host", "web-1"), ("process", "1"), ("service_name", "shop"))
 
 def findings_at(seconds: Iterable[int], *processes: SimulatedProcess) -> dict[int, tuple[Finding, ...]]:
     """Run the check at each time, and return its non-empty results."""
-    reader, history = ProcessStateReader(tenant_of(*processes).querier()), DurationHistory()
-    known: tuple[Finding, ...] = ()
-    results = {at: (known := judge_process_state(reader, history, TENANT, known, NOW_MS + 1000 * at)) for at in seconds}
+    sources, stuck, deaths, results = sources_of(tenant_of(*processes).querier()), CheckResult(), CheckResult(), {}
+    for at in seconds:
+        scope = CheckScope(sources, NOW_MS + 1000 * at)
+        stuck, deaths = check_stuck_calls(scope, stuck), check_deaths(scope, deaths)
+        results[at] = stuck.findings + deaths.findings
     return {at: findings for at, findings in results.items() if findings}
 
 

@@ -4,21 +4,19 @@ import re
 from dataclasses import replace
 from urllib.parse import parse_qsl, urlsplit
 
-import msgspec
 import pytest
 
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.call_series import HourlySeriesCache
-from ingest.insights.findings.findings import FindingKind
-from ingest.insights.findings.schedule import CheckRecord
-from ingest.insights.findings.watch import FindingsState, FindingsWatch
+from ingest.insights.findings.checks import RELEASES, RISES, SERVICES
+from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.state import FindingsState
 from ingest.insights.releases.comparer import PerCallComparer
-from ingest.insights.releases.detection import Releases
-from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.types import Selection
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
+from tests.support.findings.checks import analyse, sources_of
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.unit.insights.releases.test_verdicts import FAILING, plus
@@ -41,16 +39,10 @@ def run(traffic, first_minute, end_minute, views, **labels):
 def states(traffic, *minutes):
     """Yield the state after a check at each of the minutes. It is stored and loaded in between."""
     (querier, calls), state = traffic.stored(), FindingsState()
-    kinds, releases = CallKinds(DEFAULT_LIMITS.health_check_routes), Releases(querier, None)
-    watch = FindingsWatch(
-        querier, PerCallComparer(querier, calls), None, releases, lambda *_: None, lambda: 0, 0, kinds
-    )
+    sources = sources_of(querier, comparer=PerCallComparer(querier, calls))
     for minute in minutes:
-        now_ms = traffic.start_ms + minute * 60_000
-        # The check of hourly usage needs roll-ups, and is not due.
-        state = msgspec.structs.replace(state, checks={"usage": {"": CheckRecord(now_ms, 10**6)}})
-        state = watch.analyse(TENANT, "version", state, {}, now_ms)
-        state = msgspec.msgpack.decode(msgspec.msgpack.encode(state), type=FindingsState)
+        state = analyse(sources, state, traffic.start_ms + minute * 60_000, (SERVICES, RISES, RELEASES))
+        assert not state.failed
         yield state
 
 
@@ -221,7 +213,11 @@ def test_a_severe_release_is_listed_within_two_minutes_and_stays_one_finding_aft
     assert early.title == later.title == "POST /order in 2"
     for finding in (early, later):
         [evidence] = (entry for entry in finding.evidence if entry.is_severe)
-        assert (evidence.release, evidence.site.line, evidence.since_ms) == ("2", 30, traffic.start_ms + 4 * 60_000)
+        assert (evidence.cause.release, evidence.cause.site.line, evidence.since_ms) == (
+            "2",
+            30,
+            traffic.start_ms + 4 * 60_000,
+        )
 
 
 @pytest.mark.parametrize(("processes", "is_listed"), [(24, False), (1, True)])
@@ -242,8 +238,7 @@ def test_a_slowdown_and_the_failures_that_come_with_it_each_have_their_own_line(
     [state] = states(traffic, 9)
     causes = [finding.cause for finding in state.findings]
     assert causes == ["loan (views.py:91): KeyError", "pay (views.py:20): bank:443"]
-    [destination] = state.findings[1].evidence[0].destinations
-    assert (destination.destination, destination.share) == ("bank:443", pytest.approx(1, abs=0.02))
+    assert state.findings[1].evidence[0].cause.destination == "bank:443"
 
 
 def test_a_nightly_script_is_compared_with_earlier_nights():

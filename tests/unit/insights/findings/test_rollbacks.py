@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import ReleaseAssessment
 from ingest.insights.findings.rollbacks import judge_rollbacks, replacing, withdraw
 from tests.support.querying.memory_sources import NOW_MS, TENANT

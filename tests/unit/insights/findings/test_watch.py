@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 import pytest
-from msgspec.structs import replace
 
-from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.checks import SERVICES, Check, Lane
 from ingest.insights.findings.releases import waiting_releases
-from ingest.insights.findings.schedule import CheckKind, CheckRecord, due_services
-from ingest.insights.findings.watch import FindingsState, FindingsWatch
-from ingest.insights.releases.detection import Releases
+from ingest.insights.findings.scope import CheckResult, CheckScope, ServiceInventory
+from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
+from ingest.insights.findings.watch import CheckRun
 from ingest.querier.types import QueryResult, SourceReport, UnavailableError
+from tests.support.findings.checks import analyse, sources_of
 from tests.support.findings.tenant import CPU, HourlySums, Tenant
-from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.support.querying.memory_sources import NOW_MS
 from tests.unit.insights.findings.test_releases import SLOWER
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
@@ -29,13 +29,38 @@ TRIED_MS = 1000 * HOUR_MS + 30 * MINUTE_MS
 )
 def test_when_the_next_run_is_due(last_push_after: int, minutes: int, is_due: bool) -> None:
     last_push_ms, now_ms = (TRIED_MS + one * MINUTE_MS for one in (last_push_after, minutes))
-    assert FindingsState(judged_ms=TRIED_MS, tried_ms=TRIED_MS).is_due(last_push_ms, now_ms, MINUTE_MS) == is_due
+    state = FindingsState.of([CheckRow(CheckKey("services"), tried_ms=TRIED_MS)])
+    assert bool(CheckRun(SERVICES, state, MINUTE_MS, last_push_ms, now_ms).due()) == is_due
+
+
+def listed(*services: str) -> CheckRow:
+    return CheckRow(CheckKey("services"), CheckResult(state=dict.fromkeys(services, ServiceInventory())))
+
+
+def test_an_exception_affects_only_its_own_row_which_keeps_its_result() -> None:
+    def count(scope: CheckScope, last: CheckResult) -> CheckResult:
+        return CheckResult(state=(last.state or 0) + 1)
+
+    def fail(scope: CheckScope, last: CheckResult) -> CheckResult:
+        return {}["secret"] if last.state and scope.service == "a" else count(scope, last)
+
+    checks = [Check(run.__name__, Lane.MINUTE, run, lambda _: True, state_type=int) for run in (fail, count)]
+    state = FindingsState.of([listed("a", "b")])
+    for minute in range(3):
+        state = analyse(sources_of(Tenant().querier()), state, TRIED_MS + minute * MINUTE_MS, checks)
+
+    assert [[row.result.state for row in state.rows_of(check)] for check in checks] == [[1, 3], [3, 3]]
+    assert state.failed == {"The check 'fail' raised KeyError. See the worker's log.": ["a"]}
+    assert state.row(CheckKey("fail", "a")).failing_ms == TRIED_MS + MINUTE_MS
 
 
 @pytest.mark.parametrize(("minutes", "due"), [(1, ["cheap"]), (19, ["cheap"]), (20, ["slow", "cheap"])])
 def test_a_slow_check_delays_only_its_own_service_and_not_for_long(minutes: int, due: list[str]) -> None:
-    records = {"cheap": CheckRecord(TRIED_MS, 50), "slow": CheckRecord(TRIED_MS - 1, 110_000)}
-    assert due_services(CheckKind.MEMORY, records, MINUTE_MS, TRIED_MS + minutes * MINUTE_MS) == due
+    check = Check("memory", Lane.BACKGROUND, lambda _, last: last, lambda _: True, longest_pause_minutes=20)
+    cheap = CheckRow(CheckKey("memory", "cheap"), tried_ms=TRIED_MS, took_ms=50)
+    slow = CheckRow(CheckKey("memory", "slow"), tried_ms=TRIED_MS - 1, took_ms=110_000)
+    state, now_ms = FindingsState.of([listed("cheap", "slow"), cheap, slow]), TRIED_MS + minutes * MINUTE_MS
+    assert [key.service for key in CheckRun(check, state, MINUTE_MS, now_ms, now_ms).due()] == due
 
 
 @dataclass
@@ -60,21 +85,10 @@ def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minut
         for ago in range(1, 40):
             tenant.add(CPU, ago, {"main": 1e9}, service_name=service, version="1" if ago > 15 else "2")
     querier, state = tenant.querier(), FindingsState()
-    history = HourlySums(querier)
-    watch = FindingsWatch(
-        querier,
-        comparer,
-        history,
-        Releases(querier, history),
-        lambda *_: None,
-        lambda: comparer.seconds,
-        MINUTE_MS,
-        CallKinds(""),
-    )
+    sources = sources_of(querier, HourlySums(querier), comparer)
     first_ms = NOW_MS - 7 * MINUTE_MS
     for now_ms in range(first_ms, NOW_MS, 15_000):
-        if state.is_due(now_ms, now_ms, MINUTE_MS):
-            state = replace(watch.analyse(TENANT, "version", state, {}, now_ms), tried_ms=now_ms, judged_ms=now_ms)
+        state = analyse(sources, state, now_ms, monotonic=lambda: comparer.seconds)
         if now_ms == first_ms:
             waiting = [one.text for one in waiting_releases(state.releases, now_ms)]
             assert waiting == [f"{one} 2 will be compared with 1 in 1 minute." for one in services]

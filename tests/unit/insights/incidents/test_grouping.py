@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.findings import CORE_WAIT, Finding, FindingKind
+from ingest.insights.findings.causes import Cause, Wait
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.diagnosis import with_diagnosis
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
@@ -90,17 +92,17 @@ def test_the_route_that_holds_a_pool_is_the_culprit_although_it_mostly_waits_too
         [symptom] = linked([rise("orders", route, after=30e9)])
         return with_diagnosis(symptom, Diagnosis(**fields))
 
-    held = CallSite("ship", "orders.py", 25)
+    held = Cause(site=CallSite("ship", "orders.py", 25), destination="carrier:443")
     report = diagnosed("/report", occupancy=9)
     waiter = diagnosed("/list", pool_share=0.99, occupancy=0.01, has_queries=True)
-    holder = diagnosed("/ship", pool_share=0.7, occupancy=2, has_queries=True, site=held, destination="carrier:443")
+    holder = diagnosed("/ship", pool_share=0.7, occupancy=2, has_queries=True, busiest=held)
 
     assert group_symptoms([waiter, holder, report]) == [[report], [holder, waiter]]
-    assert (holder.line, holder.destination) == ("ship (orders.py:25)", "carrier:443")
+    assert holder.cause == held
 
 
 def test_services_that_wait_for_the_cores_of_one_host_are_one_incident() -> None:
-    symptoms = linked([rise(service, "/a", site=None, detail=CORE_WAIT) for service in "xyz"])
+    symptoms = linked([rise(service, "/a", site=None, wait=Wait.CORE) for service in "xyz"])
     hosts = (Diagnosis(labels={"host": host}) for host in ("web-1", "web-1", "web-2"))
     groups = group_symptoms(map(with_diagnosis, symptoms, hosts))
     assert [[symptom.service for symptom in group] for group in groups] == [["x", "y"], ["z"]]

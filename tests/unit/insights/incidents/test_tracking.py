@@ -9,7 +9,8 @@ import pytest
 
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
-from ingest.insights.findings.findings import Finding, FindingKind
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.tracking import Incident, track
 from ingest.insights.incidents.wording import as_alert, headline, plain, symptom_path
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
@@ -40,7 +41,7 @@ def test_the_messages_name_the_culprit_its_line_and_the_victims() -> None:
 @pytest.mark.parametrize("host", ["hooks.slack.com", "discord.com"])
 def test_names_mention_no_one(host: str) -> None:
     name = "`<!channel> @everyone\nhttps://evil.example"
-    findings = [rise(name, name, sql=name, host=name, release=name), rise(f"{name}2", name, host=name)]
+    findings = [rise(name, name, sql=name, outlier=name, release=name), rise(f"{name}2", name, outlier=name)]
     for text in chat_texts(findings, host):
         assert not any(active in text for active in ("<!", "@everyone", "://", "\n"))
         assert "evil" not in "".join(text.split("`")[::2])

@@ -168,7 +168,8 @@ def test_each_worse_route_has_a_finding_that_opens_its_line() -> None:
         ["POST", "/srv/views.py:13", None],
     ]
     [failing], [querying] = (msgspec.json.decode(msgspec.json.encode(finding.evidence)) for finding in one.findings)
-    assert [failing[name] for name in ("measure", "before", "detail", "release")] == ["failures", 0, "KeyError", "2"]
+    assert [failing[name] for name in ("measure", "before")] == ["failures", 0]
+    assert [failing["cause"][name] for name in ("exception", "release")] == ["KeyError", "2"]
     assert [querying[name] for name in ("measure", "before", "after")] == ["queries", 1, 41]
 
 

@@ -1,0 +1,79 @@
+"""The kinds of findings and symptoms, with every table that must cover them."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+
+class FindingKind(StrEnum):
+    """The kinds of finding, most severe first."""
+
+    SERVER = "server"  #: the server is unhealthy
+    ALERT = "alert"  #: an alert is firing
+    DOWN = "down"  #: a service keeps crashing, or has stopped serving
+    SATURATED = "saturated"  #: all workers of a pool are busy
+    STUCK = "stuck"  #: calls run far longer than usual
+    LIMIT = "limit"  #: a cgroup will soon reach its memory limit
+    DEATH = "death"  #: a process crashed or was killed
+    RISE = "rise"  #: a route or task got slower, began to fail, or waits longer in its queue
+    RELEASE = "release"  #: a release got slower, or fails more often
+    MEMORY = "memory"  #: memory in use grows steadily
+    STALL = "stall"  #: an event loop is blocked again and again
+    LOAD = "load"  #: CPU usage is unusually high
+    ROLLBACK = "rollback"  #: a service has returned to an earlier release
+    REFUSED = "refused"  #: a sender's profiles are rejected
+    SILENT = "silent"  #: a sender has stopped
+
+
+#: The label shown for each kind of finding.
+FINDING_LABELS: Final = {
+    FindingKind.SERVER: "server",
+    FindingKind.ALERT: "alert",
+    FindingKind.DOWN: "crashing",
+    FindingKind.SATURATED: "saturated",
+    FindingKind.STUCK: "stuck",
+    FindingKind.LIMIT: "limit",
+    FindingKind.DEATH: "died",
+    FindingKind.RELEASE: "slower",
+    FindingKind.RISE: "slower",
+    FindingKind.MEMORY: "memory",
+    FindingKind.STALL: "stall",
+    FindingKind.LOAD: "load",
+    FindingKind.ROLLBACK: "rollback",
+    FindingKind.REFUSED: "rejected",
+    FindingKind.SILENT: "silent",
+}
+
+
+class SymptomKind(StrEnum):
+    """The kinds of symptom. Within one handler, an earlier kind explains a later one."""
+
+    DOWN = "down"
+    SLOW = "slow"
+    STUCK = "stuck"
+    SATURATED = "saturated"
+    LIMIT = "limit"
+    DYING = "dying"
+    FAILING = "failing"
+    QUEUED = "queued"
+
+
+class SymptomTraits(NamedTuple):
+    """How incidents treat one kind of symptom."""
+
+    present: str  #: what is said about the service while it lasts
+    past: str
+    label: str  #: of its row
+
+
+SYMPTOM_TRAITS: Final = {
+    SymptomKind.DOWN: SymptomTraits("is down", "was down", "down"),
+    SymptomKind.SLOW: SymptomTraits("is slow", "was slow", "slower"),
+    SymptomKind.STUCK: SymptomTraits("has stuck calls", "had stuck calls", "stuck"),
+    SymptomKind.SATURATED: SymptomTraits("is saturated", "was saturated", "saturated"),
+    SymptomKind.LIMIT: SymptomTraits("is running out of memory", "was running out of memory", "limit"),
+    SymptomKind.DYING: SymptomTraits("is losing processes", "lost processes", "died"),
+    SymptomKind.FAILING: SymptomTraits("is failing", "was failing", "failing"),
+    SymptomKind.QUEUED: SymptomTraits("has a backlog", "had a backlog", "queued"),
+}

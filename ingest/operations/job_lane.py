@@ -1,0 +1,64 @@
+"""Runs periodic jobs in turn, without letting one of them hold up the others."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Hashable
+from queue import SimpleQueue
+from typing import Final
+
+import structlog
+
+log = structlog.get_logger(__name__)
+
+#: If this many jobs hang, the cause is common to all, and more threads would only add load.
+_MAX_THREADS: Final = 8
+
+
+class JobLane:
+    """Runs one job at a time while jobs are quick. A slow one goes on in its thread, and the next one passes it.
+
+    Threads are reused because they hold connections. They are daemons, so a job that hangs does not delay a shutdown.
+    """
+
+    def __init__(self, name: str, patience_seconds: float) -> None:
+        self._name, self._patience_seconds = name, patience_seconds
+        self._jobs: SimpleQueue[tuple[Hashable, Callable[[], object]]] = SimpleQueue()
+        self._started: dict[Hashable, float] = {}
+        self._failed: set[Hashable] = set()
+        self._threads = 0
+        self._changed = threading.Condition()
+
+    def run(self, key: Hashable, job: Callable[[], object]) -> None:
+        """Start a job, unless the last one with this key still runs, and wait a while for it. Exceptions are logged."""
+        with self._changed:
+            if key in self._started:
+                return
+            self._changed.wait_for(lambda: len(self._started) < _MAX_THREADS)
+            if len(self._started) == self._threads:
+                threading.Thread(target=self._work, name=f"{self._name}-{self._threads}", daemon=True).start()
+                self._threads += 1
+            self._started[key] = time.monotonic()
+            self._jobs.put((key, job))
+            self._changed.wait_for(lambda: key not in self._started, self._patience_seconds)
+
+    def end_round(self, max_job_seconds: float) -> bool:
+        """Return whether no job has raised since the last call, and none has been running for too long."""
+        with self._changed:
+            failed, self._failed = self._failed, set()
+            return not failed and all(time.monotonic() - start <= max_job_seconds for start in self._started.values())
+
+    def _work(self) -> None:
+        while True:
+            key, job = self._jobs.get()
+            failed = set()
+            try:
+                job()
+            except Exception:
+                log.exception("round_failed", thread=self._name, job=key)
+                failed.add(key)
+            with self._changed:
+                del self._started[key]
+                self._failed |= failed
+                self._changed.notify_all()
