@@ -13,6 +13,8 @@ from ingest.profiles.process_state import DEATHS, HEARTBEATS, RUNNING_CALLS, RUN
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
+#: Sampled CPU time beyond the measured time of its upload, see :mod:`ingest.insights.calls.estimates`.
+CPU_SURPLUS: Final = ProfileType("sampling_surplus", "surplus", "nanoseconds", "", "")
 CALLS: Final = ProfileType("calls", "calls", "count", "", "")
 #: Wall time of the completed calls.
 CALL_DURATION: Final = ProfileType("calls", "duration", "nanoseconds", "", "")
@@ -64,6 +66,7 @@ MAIN_COUNTS: Final = (
     ADDRESSED_CALLS,
     QUEUE_TIME,
     BACKLOG_WALL,
+    CPU_SURPLUS,
     STALL_TIME,
     RUNNING_CALLS,
     DEATHS,

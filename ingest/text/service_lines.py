@@ -12,6 +12,8 @@ from ingest.text.units import counted, quantity, share, shown_ns
 from ingest.time_units import NS_PER_MS
 
 _Document = Mapping[str, Any]
+#: The fields that mark a time as uncertain, with that time. Older servers do not send them.
+_MARKS = {"has_few_samples": "mean_ns", "baseline_has_few_samples": "baseline_ns"}
 _UNKNOWN: Final = "\N{EN DASH}"
 #: A line's caller, callee, statement or destination is listed if it has this fraction of the endpoint's duration.
 _MIN_CALLEE_FRACTION: Final = 0.05
@@ -84,6 +86,8 @@ def line_table_lines(document: _Document) -> Iterator[str]:
                     or max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns
                 ):
                     yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}{_usage(neighbor)}"
+    if any(line.get(mark) for line in document["lines"] for mark in _MARKS):
+        yield "~ marks a figure that rests on fewer than ten samples, and may be far off. A longer time range has more."
 
 
 def stall_sentences(stalls: int, mean_ns: float, fraction: float, cause: str) -> tuple[str, str, str]:
@@ -142,7 +146,8 @@ def _figures(calls: _Document, baseline: _Document | None) -> str:
 
 
 def _compared(times: _Document, has_baseline: bool) -> str:
-    return _duration(times["mean_ns"]) + (f" (was {_duration(times['baseline_ns'])})" if has_baseline else "")
+    now, before = ("~" * times.get(mark, False) + _duration(times[field]) for mark, field in _MARKS.items())
+    return f"{now} (was {before})" if has_baseline else now
 
 
 def _duration(time_ns: float | None) -> str:

@@ -75,6 +75,7 @@ class LineTable:
             "rows": [
                 {**self._row(row, most, least), **self._origins(row, rows), "is_open": row is opened} for row in rows
             ],
+            "has_few_samples": any(side.has_few_samples for row in rows for side in row),
             "upgrades": describe_upgrades(self.upgrades),
             "totals": [self.shown(one) for one in totals],
             "change": self._change(*totals),
@@ -95,8 +96,8 @@ class LineTable:
             "site": site,
             "text": line.text,
             "callee": line.callee,
-            "value": self.shown(row.now.total) if row.now.costs else "",
-            "before": self.shown(row.before.total) if row.before.costs else "",
+            "value": self._figure(row.now),
+            "before": self._figure(row.before),
             "change": self._change(row.now.total, row.before.total),
             "trend": "worse" if change > 0 else "better" if change and self.is_per_call else "",
             "earlier_position": row.before.site.position if row.before.site.line != site.line else "",
@@ -110,6 +111,9 @@ class LineTable:
             "may_have_source": site.file.endswith(".py"),
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
         }
+
+    def _figure(self, line: LineCosts) -> str:
+        return ("~" if line.has_few_samples else "") + self.shown(line.total) if line.costs else ""
 
     def _origins(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
         """Return the callers of a helper's line, and the functions below a line that grew."""
@@ -195,7 +199,8 @@ def excerpt(line: LineCosts) -> list[tuple[int, str]]:
 
 
 def _notable_change(row: LineRow, least: float) -> float:
-    """Return how much a line grew, or 0 if the change is small."""
+    """Return how much a line grew, or 0 if the change is small or may be chance."""
     smaller, larger = sorted((row.now.total, row.before.total))
     is_notable = larger - smaller >= least and larger >= _NOTABLE_FACTOR * smaller
+    is_notable &= not max(row, key=lambda side: side.total).has_few_samples
     return row.now.total - row.before.total if is_notable and row.now.site not in (NOT_SAMPLED, OVERLAP) else 0.0

@@ -55,6 +55,11 @@ CALL_HOSTS = ProfileSchema("call_hosts", (("addressed", _COUNT),))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))
+#: The weight of CPU samples beyond the measured time, see ``decoding/estimator.py``. The stack ``SURPLUS`` repeats the
+#: sum of the others, so that the measured time is still known after a merge with ``CPU``.
+CPU_SURPLUS = ProfileSchema("sampling_surplus", (("surplus", _NS),))
+#: By how much the durations of calls exceed their time in ``WALL``. It may be negative.
+WALL_RESIDUAL = ProfileSchema("wall_residual", (("residual", _NS),))
 LOCK_WAITS = ProfileSchema("mutex", (("delay", _NS), ("contentions", _COUNT)), ("contentions", _COUNT))
 LOCK_HOLDS = ProfileSchema("lock_hold", (("hold", _NS), ("releases", _COUNT)))
 STALLS = ProfileSchema("stalls", (("stall", _NS), ("stalls", _COUNT)))
@@ -71,8 +76,9 @@ THREAD_STATES = ProfileSchema("thread_states", (("state", _NS),))
 PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
 #: The CPU time of the profiler's threads, of the uploader and of the program, for all workers of a service.
 PROFILER_COST = ProfileSchema("profiler_cost", (("used", _NS),))
-#: Never uploaded: the uploader makes ``PACKAGES`` of it.
+#: The uploader makes ``PACKAGES`` of it.
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
@@ -87,6 +93,9 @@ GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
 NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)
 NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
+#: CPU time that the samples have missed only by chance, unlike work that the sampler cannot see.
+BETWEEN_SAMPLES: Stack = (NOT_SAMPLED, ("[between samples]", "", 0))
+SURPLUS: Frame = ("[surplus]", "", 0)
 OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
 TRUNCATED: Frame = ("[truncated]", "", 0)
 WAITING_FOR_GIL: Frame = ("[waiting for the GIL]", "", 0)

@@ -135,6 +135,8 @@ class EndpointLineResponse(serializers.Serializer):
     text = serializers.CharField(allow_blank=True)
     mean_ns = serializers.FloatField(allow_null=True)
     baseline_ns = serializers.FloatField(allow_null=True)
+    has_few_samples = serializers.BooleanField(help_text="`mean_ns` rests on fewer than ten samples.")
+    baseline_has_few_samples = serializers.BooleanField(help_text="The same for `baseline_ns`.")
     queries = serializers.FloatField()
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")

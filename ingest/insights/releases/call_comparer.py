@@ -10,16 +10,18 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.calls.estimates import BETWEEN_SAMPLES, SURPLUS, with_surplus
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.reader import CallReader
+from ingest.insights.calls.sample_counts import has_few_samples
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_runs
 from ingest.insights.releases.analysis.attribution import with_growth
-from ingest.insights.releases.analysis.call_changes import CallComparison
+from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.code_lines import PathValues, compared_stacks, path_values
 from ingest.insights.releases.analysis.counted import HandlerCpu
@@ -56,6 +58,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.process_state import is_killed
 from ingest.profiles.sample_filter import SampleFilter
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.thread_states import StateTimes, state_times
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
@@ -122,7 +125,10 @@ class CallComparer:
         proposal = replace(proposal, comparison=replace(comparison, limits=(*comparison.limits, *notes)))
         comparison = confirmed(proposal, read, self._states, self.stack_ns)
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
-        follow = partial(with_growth, read=stacks, upgrades=lambda: self._packages.upgrades)
+
+        def follow(change: HandlerChange) -> HandlerChange:
+            return with_growth(self._without_unsure_lines(change), stacks, lambda: self._packages.upgrades)
+
         return with_causes(comparison, read, follow) if finds_causes else comparison
 
     def handler_cpu(self) -> HandlerCpu | None:
@@ -137,7 +143,23 @@ class CallComparer:
         return HandlerCpu(self._handlers, cpu_ns, np.array([one.calls for one in self._sides]), means)
 
     def function_cpu(self, function: str) -> F64:
-        """Return a function's CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
+        """Return a function's estimated CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
+        return self._sampled_cpu(function) * self._cpu_scales
+
+    def has_few_samples(self, site: CallSite) -> bool:
+        """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
+        return has_few_samples(self._querier, self._selections[1], site)
+
+    @cached_property
+    def _cpu_scales(self) -> F64:
+        """The measured CPU time of each handler, divided by the weight of its samples."""
+        cpu = self.handler_cpu()
+        assert cpu is not None
+        sampled_ns = cpu.cpu_ns - self._sampled_cpu(BETWEEN_SAMPLES) + self._sampled_cpu(SURPLUS)
+        scales: F64 = np.divide(cpu.cpu_ns, sampled_ns, out=np.ones_like(sampled_ns), where=sampled_ns > 0)
+        return scales
+
+    def _sampled_cpu(self, function: str) -> F64:
         totals = np.zeros((2, len(self._handlers) + 1))
         for at, sel in enumerate(self._selections):
             point = replace(_with_function(sel, function), start_ms=sel.end_ms)  # it covers the step that ends at it
@@ -200,6 +222,20 @@ class CallComparer:
             StackWeights(self._querier, self._log, sel) if counted.source is CallSource.PROFILE else None
             for sel, counted in zip(self._selections, self._counted, strict=True)
         ]
+
+    def _without_unsure_lines(self, change: HandlerChange) -> HandlerChange:
+        """Drop the causes that rest on too few samples. The change itself is measured, and stays."""
+        sel = self._selections[1]
+        sel = replace(sel, matchers=(*sel.matchers, *self._selecting(change.handler)[0]))
+        causes = {
+            measure: cause
+            for measure, cause in change.causes.items()
+            if not has_few_samples(self._querier, replace(sel, profile_type=self._stack_type(measure)), cause.site)
+        }
+        return replace(change, causes=causes)
+
+    def _stack_type(self, measure: Measure) -> ProfileType | None:
+        return {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
 
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():
@@ -295,8 +331,7 @@ class CallComparer:
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
-        kind = {Measure.CPU: self._cpu, Measure.DURATION: WALL_TIME}.get(measure, MEASURE_TABLE[measure].profile_type)
-        stacks = compared_stacks(*self._profiles(handler, kind))
+        stacks = compared_stacks(*self._profiles(handler, self._stack_type(measure)))
         return [side.without_profiler() for side in stacks] if measure is Measure.CPU else stacks
 
     def _states(self, handler: Handler) -> Sequence[StateTimes]:
@@ -319,7 +354,7 @@ def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
 
 
 def _with_function(sel: Selection, function: str) -> Selection:
-    return replace(sel, choice=SampleFilter(frame_filter=FrameFilter((function,))))
+    return replace(with_surplus(sel), choice=SampleFilter(frame_filter=FrameFilter((function,))))
 
 
 def _length(sel: Selection) -> int:

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from ingest.insights.calls.estimates import with_surplus
 from ingest.insights.calls.steps import PROFILE_MS, step_length_ms
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import INTERVALS
@@ -37,8 +38,8 @@ class StackWeights:
         by_time = step_length_ms(sel, INTERVALS, PROFILE_MS), (*HANDLER_LABELS, *INSTANCE_LABELS), False
         by_function = sel.end_ms - sel.start_ms + 1, HANDLER_LABELS, True
         self._divisions = [
-            _sums(log.value(querier.totals(sel, *cells)), log.value(querier.totals(samples, *cells)))
-            for cells in (by_time, by_function)
+            _sums(log.value(querier.totals(times, *cells)), log.value(querier.totals(samples, *cells)))
+            for times, cells in ((sel, by_time), (with_surplus(sel), by_function))
         ]
 
     def effective_ns(self, is_chosen: Callable[[Labels], bool]) -> float:

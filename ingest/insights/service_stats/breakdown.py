@@ -1,7 +1,7 @@
 """Splits the measured duration of a call into CPU time, SQL time and other waiting, by line of application code.
 
-The duration and the SQL time are measured, and CPU time is sampled densely. What they leave is the waiting time. The
-sparser wall samples only decide how that is divided among the lines, so the parts always add up to the duration.
+The totals of the duration, the SQL time and the CPU time are measured. What they leave is the waiting time. The
+wall samples only decide how that is divided among the lines, so the parts always add up to the duration.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ NOT_SAMPLED: Final = CallSite("[not sampled]", "", 0)
 OVERLAP: Final = CallSite("[overlap]", "", 0)
 #: If the wall samples exceed the duration by this factor, they count some time twice.
 _COUNTED_TWICE: Final = 1.2
+#: The standard errors by which wall samples may differ from the duration by chance.
+_SAMPLING_ERRORS: Final = 2.5
 #: About ten wall samples at the default rate.
 _ENOUGH_SAMPLED_NS: Final = 500_000_000
 #: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.
@@ -46,6 +48,18 @@ def split_duration(
         outside = _at_most(outside, budget - _total(own))
     waiting = _at_most([*own, *outside], budget)
     return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
+
+
+def scaled_to(duration: float, wall: Sequence[StackCost], max_sample: float) -> list[StackCost]:
+    """Scale wall samples to the measured duration, if sampling error explains the difference.
+
+    ``max_sample`` is the most that one sample stands for. What the profiler has marked as unseen is not scaled.
+    """
+    sampled, unseen = ([one for one in wall if (one.leaf == NOT_SAMPLED) is is_unseen] for is_unseen in (False, True))
+    seen, total = duration - _total(unseen), _total(sampled)
+    if not total or (seen - total) ** 2 > _SAMPLING_ERRORS**2 * seen * max_sample:
+        return list(wall)
+    return [*(one.times(seen / total) for one in sampled), *unseen]
 
 
 def with_compiled_queries(

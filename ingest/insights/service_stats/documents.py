@@ -191,6 +191,8 @@ def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) ->
         **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
         "text": row.shown.text,
         **_times(row),
+        "has_few_samples": row.now.has_few_samples,
+        "baseline_has_few_samples": row.before.has_few_samples,
         "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
         "queries": row.now.part(CostKind.QUERIES),
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,

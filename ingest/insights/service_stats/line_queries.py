@@ -8,10 +8,23 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.sample_counts import SAMPLE_COUNTS
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.service_stats.breakdown import extrapolated, sampled_sql, split_duration, with_compiled_queries
+from ingest.insights.service_stats.breakdown import (
+    extrapolated,
+    sampled_sql,
+    scaled_to,
+    split_duration,
+    with_compiled_queries,
+)
 from ingest.insights.service_stats.reader import PageReader
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost, bucket_bounds, stack_costs
+from ingest.insights.service_stats.stack_costs import (
+    CostKind,
+    StackCost,
+    bucket_bounds,
+    stack_costs,
+    with_sample_counts,
+)
 from ingest.insights.service_stats.wait_reasons import state_fractions, with_outgoing_waits, with_wait_reasons
 from ingest.profiles.call_types import (
     CALL_DURATION,
@@ -35,6 +48,11 @@ from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
 
 _EXEMPLAR_STEPS: Final = 1000
+#: The time that one sample stands for: at most, and at the profiler's full rate.
+_MAX_SAMPLE_NS: Final = {CPU_TIME: 100e6, WALL_TIME: 500e6}
+_FULL_RATE_SAMPLE_NS: Final = {CPU_TIME: 10e6, WALL_TIME: 50e6}
+#: With this many samples in all, even the smallest row of a table has enough, so their numbers are not read.
+_PLENTY_OF_SAMPLES: Final = 2000
 _OUTGOING_TYPES: Final = {
     CostKind.OUTGOING_CALLS: OUTGOING_CALLS,
     CostKind.OUTGOING_TIME: OUTGOING_DURATION,
@@ -62,6 +80,9 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
         return CallBreakdown(0, [])
     wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
+    wall = scaled_to(duration_ns / calls, wall, _MAX_SAMPLE_NS[WALL_TIME] / calls)
+    wall = _with_samples(reader, sel, WALL_TIME, wall, duration_ns, calls)
+    cpu = _with_samples(reader, sel, CPU_TIME, cpu, duration_ns, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     cpu = with_compiled_queries(cpu, sql, wall)
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
@@ -76,6 +97,17 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
         ]
         costs = [*with_outgoing_waits(costs, outgoing), *outgoing]
     return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
+
+
+def _with_samples(
+    reader: PageReader, sel: Selection, kind: ProfileType, costs: list[StackCost], total_ns: float, divisor: float
+) -> list[StackCost]:
+    """Add what one sample stands for to costs that were divided by ``divisor``. Their table shows ``total_ns``."""
+    if not costs or kind not in SAMPLE_COUNTS or total_ns >= _PLENTY_OF_SAMPLES * _MAX_SAMPLE_NS[kind]:
+        return costs
+    counts = stack_costs(reader.stacks(sel, SAMPLE_COUNTS[kind]), CostKind.OTHER)
+    # The stacks of a script's run have no counts, and are never thinned.
+    return with_sample_counts(costs, counts, (_MAX_SAMPLE_NS if counts else _FULL_RATE_SAMPLE_NS)[kind] / divisor)
 
 
 def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_calls: int | None) -> CallBreakdown:
@@ -94,8 +126,11 @@ def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_cal
         calls = int(read(SAMPLED_CALLS).node_self.sum())
     if not calls:
         return CallBreakdown(0, [])
-    wall = extrapolated(stack_costs(read(SAMPLED_WALL), CostKind.WAIT, calls), calls)
-    cpu = stack_costs(read(SAMPLED_CPU), CostKind.CPU, calls)
+    wall, cpu = (
+        with_sample_counts(stack_costs(read(sampled), kind, calls), (), _FULL_RATE_SAMPLE_NS[clock] / calls)
+        for sampled, kind, clock in ((SAMPLED_WALL, CostKind.WAIT, WALL_TIME), (SAMPLED_CPU, CostKind.CPU, CPU_TIME))
+    )
+    wall = extrapolated(wall, calls)
     return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
 
 
@@ -118,7 +153,9 @@ def read_queries(reader: PageReader, sel: Selection, calls: int = 1) -> tuple[li
 def read_shares(reader: PageReader, sel: Selection, kind: ProfileType) -> list[StackCost]:
     """Return the costs of any profile type as fractions of its total."""
     profile = reader.stacks(sel, kind)
-    return stack_costs(profile, CostKind.CPU if kind.is_cpu_time else CostKind.OTHER, float(profile.node_self.sum()))
+    total = float(profile.node_self.sum())
+    costs = stack_costs(profile, CostKind.CPU if kind.is_cpu_time else CostKind.OTHER, total)
+    return _with_samples(reader, sel, kind, costs, total, total)
 
 
 def read_heap(reader: PageReader, sel: Selection, kind: ProfileType, at_ms: int) -> list[StackCost]:

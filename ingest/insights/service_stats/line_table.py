@@ -10,6 +10,7 @@ from functools import cached_property
 from itertools import groupby, product
 from typing import Final, NamedTuple
 
+from ingest.insights.calls.sample_counts import MIN_SAMPLES
 from ingest.insights.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
 from ingest.insights.releases.analysis.thresholds import MIN_WORK_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade
@@ -106,6 +107,15 @@ class LineCosts:
     def cpu(self) -> float:
         """The CPU time."""
         return self.part(CostKind.CPU)
+
+    @cached_property
+    def has_few_samples(self) -> bool:
+        """Whether :attr:`total` is as uncertain as a time with fewer than ``MIN_SAMPLES`` samples.
+
+        The number of samples is taken for a Poisson variable. Measured parts, such as SQL time, add no variance.
+        """
+        variance = sum(cost.value * cost.sample_value for cost in self.costs if cost.reason is not WaitReason.OUTGOING)
+        return self.site != NOT_SAMPLED and self.total**2 < (MIN_SAMPLES - 0.5) * variance
 
     @property
     def failure_rate(self) -> float | None:
@@ -227,6 +237,7 @@ def explained_growth(
         return None
     # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
     is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
+    is_clear &= not row.now.has_few_samples
     path = row.growth_path()
     growth = path.explained(upgrades if is_clear else (), has_own_code(row.now.costs), is_work)
     return None if growth is None else (path, growth)

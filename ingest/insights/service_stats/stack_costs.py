@@ -75,10 +75,12 @@ class StackCost:
     profile: StackProfile | None = None
     stacks: WeightedStacks | None = None  #: with their values in ``profile``, the largest first
     reason: WaitReason = WaitReason.UNKNOWN
+    #: The value that one sample stands for. It is 0 if the value was measured, or has plenty of samples.
+    sample_value: float = 0.0
 
     def times(self, factor: float) -> StackCost:
         """Return the cost with its value multiplied."""
-        return replace(self, value=self.value * factor)
+        return replace(self, value=self.value * factor, sample_value=self.sample_value * factor)
 
     def stack(self) -> list[CallSite]:
         """Return the largest of the stacks, leaf first."""
@@ -117,6 +119,20 @@ def stack_costs(profile: StackProfile, kind: CostKind, divisor: float = 1.0) -> 
     return [
         StackCost(line, leaf, kind, value, is_in_query, profile, stacks)
         for line, leaf, value, is_in_query, stacks in zip(*columns, strict=True)
+    ]
+
+
+def with_sample_counts(costs: Iterable[StackCost], counts: Iterable[StackCost], max_value: float) -> list[StackCost]:
+    """Set each cost's ``sample_value`` from the numbers of its samples.
+
+    ``max_value`` is the most that a sample stands for. It applies where the samples were counted before the range.
+    """
+    numbers = {(count.line, count.leaf, count.is_in_query): count.value for count in counts}
+    return [
+        replace(
+            cost, sample_value=min(cost.value / numbers.get((cost.line, cost.leaf, cost.is_in_query), 1), max_value)
+        )
+        for cost in costs
     ]
 
 

@@ -24,7 +24,6 @@ from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.decoding.latest_stacks import LatestStacks
 from phlareweb.agent.decoding.ring import CallSlot
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
-from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.symbols import HashedStack
 from phlareweb.agent.decoding.thread_states import state_stack
@@ -48,16 +47,14 @@ _INTERLEAVED_WITH = {events.CALLER: events.NATIVE, events.SHRINK: events.ALLOCAT
 class EventAggregator:
     """Takes the bytes of an event log, and returns profiles with monotonic times."""
 
-    def __init__(
-        self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget, stacks: StackPool
-    ) -> None:
-        """The workers of a service share ``budget`` and ``stacks``."""
-        self._budget, self._stacks = budget, stacks
+    def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget) -> None:
+        """The workers of a service share ``budget``."""
+        self._budget = budget
         self._settings, self._decoder = settings, EventDecoder()
         self._definitions = self._decoder.definitions
-        self._calls = CallLedger(self._definitions, random_bytes, budget, stacks)
+        self._calls = CallLedger(self._definitions, random_bytes, budget)
         self._labeller = SampleLabeller(self._definitions, self._calls)
-        self._callers, self._cpu = CallerFinder(), CpuAttribution(stacks)
+        self._callers, self._cpu = CallerFinder(), CpuAttribution(self._labeller.thread_names, settings.cpu_period_ns)
         self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
         self._profiles: SamplesBySchema = defaultdict(dict)
@@ -79,11 +76,10 @@ class EventAggregator:
         while self._waiting:
             self._add_next_interval()
         self._settle_cpu_time(is_last=True)
-        self._submit_cpu_time(due=None)
+        self._settle_meters(due=None)
 
     def set_plan(self, plan: SamplingPlan | None) -> dict[int, HandlerPlan]:
         """See :meth:`CallLedger.set_plan`."""
-        self._cpu.is_budgeted = plan is not None
         return self._calls.set_plan(plan)
 
     def running_calls(self, slots: Sequence[CallSlot]) -> dict[int, RunningCall]:
@@ -137,20 +133,15 @@ class EventAggregator:
             threads.append((stack, (*labels, ("thread", names.get(event.thread, "unnamed")))))
         return LastStacks(threads, None if crash is None else key(crash))
 
-    def submit(self) -> None:
-        """Pass the time of the counted calls to the pool. Workers share stacks if all submit before any takes."""
-        # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
-        self._submit_cpu_time(due=self._calls.counted)
-        self._calls.submit_wall_time(self._profiles[schemas.WALL])
-
     def take(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
         """Return the profiles since the last call.
 
         A short program has freed its data when it exits. If the log is shorter than ``min_lifetime_ns``, the peak is
         therefore reported as the memory in use.
         """
-        self.submit()
-        self._stacks.settle()
+        # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
+        self._settle_meters(due=self._calls.counted)
+        residual = self._profiles[schemas.WALL_RESIDUAL] = self._calls.settle_wall_time(self._profiles[schemas.WALL])
         profiles, self._profiles = self._profiles, defaultdict(dict)
         profiles |= self._calls.take()
         profiles[schemas.STALLS] = self._stalls.take()
@@ -163,7 +154,7 @@ class EventAggregator:
         return [
             ProcessProfile(schema, start_ns, self._end_ns, samples)
             for schema, samples in profiles.items()
-            if samples or schema.is_gauge
+            if samples or schema.is_gauge or (residual and schema == schemas.WALL)
         ]
 
     def _add_next_interval(self) -> None:
@@ -197,7 +188,8 @@ class EventAggregator:
             if event.detail:
                 stack = (schemas.GARBAGE_COLLECTION, *event.stack)
             key = stack, labels + self._calls.state_of(event.call)
-            self._cpu.add_sample(event.thread, key, max(event.weight, 1), self._calls.meter_of(event.reference))
+            meter, call = self._calls.meter_of(event.reference), self._calls.meter_of(event.call)
+            self._cpu.add_sample(event.thread, key, max(event.weight, 1), meter, call)
             self._calls.add_cpu_sample(event, stack)
 
     def _add_native_samples(self, samples: list[SamplerEvent]) -> None:
@@ -218,11 +210,12 @@ class EventAggregator:
             self._labeller.thread_names.pop(thread, None)
             self._stalls.end_thread(thread)
 
-    def _submit_cpu_time(self, due: Container[LabelPairs] | None) -> None:
-        self._cpu.submit_carried({} if self._settings.is_wall_clock else self._profiles[schemas.CPU], due)
+    def _settle_meters(self, due: Container[LabelPairs] | None) -> None:
+        profiles = defaultdict(dict) if self._settings.is_wall_clock else self._profiles
+        self._cpu.settle_meters(profiles[schemas.CPU], profiles[schemas.CPU_SURPLUS], self._end_ns, due)
 
     def _settle_cpu_time(self, is_last: bool) -> None:
-        samples = self._cpu.take(self._labeller.thread_names, is_last)
+        samples = self._cpu.take(is_last)
         if not self._settings.is_wall_clock:
             for key, values in samples.items():
                 add_sample(self._profiles[schemas.CPU], key, *values)

@@ -3,21 +3,29 @@
 The totals are therefore exact, however few samples there are. Samples only determine each stack's share.
 
 A *meter* (``native/calls.c``) measures the CPU time that a thread spends on one route or task. The time of each meter
-is divided among the samples that were taken while that meter was running.
+is divided among the samples that were taken while that meter was running, by the rules of ``estimator.py``.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Container, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from phlareweb.agent.decoding.budget import MAX_CPU_PERIOD_NS
-from phlareweb.agent.decoding.stack_pool import MeasuredTime, StackPool, divide
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, without_span
+from phlareweb.agent.decoding.estimator import (
+    DENSE_SAMPLES,
+    MAX_DELAY_NS,
+    MAX_SCALE,
+    WeightQueue,
+    add_scaled,
+    divide,
+    is_dense,
+    total_weight,
+)
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, Stack
 from phlareweb.agent.labels import with_defaults
-from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
+from phlareweb.agent.schemas import BETWEEN_SAMPLES, NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
 
 #: Stands for the threads that ended before the sampler found them.
 UNKNOWN_THREADS = 0
@@ -25,7 +33,6 @@ UNKNOWN_THREADS = 0
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
 MAX_UNSAMPLED_NS = 200_000_000
-_MAX_BUDGETED_UNSAMPLED_NS = 5 * MAX_CPU_PERIOD_NS
 #: A thread that has waited this long is less likely to be the caller than one that ran recently.
 _LONG_IDLE_NS = 1_000_000_000
 _UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
@@ -74,20 +81,11 @@ class CallerFinder:
         return candidate.state == CallerState.WAITS or (candidate.state == CallerState.RUNS and self._sleeps[line] < 0)
 
 
-def _as_estimate(earlier: Samples) -> Samples:
-    """Return the weights of earlier samples, to represent work that has none. That work was not part of their spans."""
-    weights: Samples = {}
-    for (stack, labels), (weight, _) in earlier.items():
-        add_sample(weights, (stack, without_span(labels)), weight, 0)
-    return weights
-
-
 class _Account:
-    """The unreported samples and CPU time of one thread, or of a pool of threads that share a name."""
+    """The unreported samples and CPU time outside meters of one thread, or of short threads that share a name."""
 
     def __init__(self) -> None:
         self.sampled: Samples = {}  #: weight and count
-        self.previous: Samples = {}
         self.unreported_ns = 0
         self.total_ns = 0
         self.has_ended = False
@@ -101,15 +99,41 @@ class _Account:
         is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
         if not self.unreported_ns or not (self.sampled or is_overdue or is_due):
             return
-        sampled = self.sampled
-        if not sampled and not is_overdue:
-            sampled = _as_estimate(self.previous)
-        if not sampled:
-            sampled = {((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE: [1, 0]}
-        shares = divide(self.unreported_ns, [weight for weight, _ in sampled.values()])
-        for (key, (_, count)), share_ns in zip(sampled.items(), shares, strict=True):
-            add_sample(samples, key, share_ns, count)
-        self.previous, self.sampled, self.unreported_ns = sampled, {}, 0
+        unsampled = ((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE
+        add_scaled(samples, self.sampled or {unsampled: [1, 0]}, self.unreported_ns)
+        self.sampled, self.unreported_ns = {}, 0
+
+
+class _MeterAccount:
+    """The unreported samples and CPU time of one meter, in the threads that share a name."""
+
+    def __init__(self, meter: LabelPairs, thread: str) -> None:
+        self._meter, self._thread = meter, (("thread", thread),)
+        self.sampled: Samples = {}  #: weight and count
+        self.time_ns = self.period_ns = 0
+        self.queue = WeightQueue()
+        #: Recent weights by the labels of their calls. In an event loop, a meter also runs for other handlers' calls.
+        self.calls: Counter[LabelPairs] = Counter()
+
+    def settle(self, profile: Samples, now_ns: int) -> None:
+        """Add exactly the measured time to ``profile``."""
+        weight_ns = total_weight(self.sampled)
+        if not (self.time_ns and is_dense(self.time_ns, self.period_ns, self.sampled)):
+            self.queue.add(self.sampled, profile, now_ns)
+            self._add_stackless(profile, BETWEEN_SAMPLES, self.queue.cover(self.time_ns, profile))
+        else:
+            explained_ns = min(self.time_ns, MAX_SCALE * weight_ns)
+            add_scaled(profile, self.sampled, explained_ns)
+            self._add_stackless(profile, (NOT_SAMPLED,), self.time_ns - explained_ns)
+        if self.calls.total() > DENSE_SAMPLES * self.period_ns:
+            self.calls = +Counter({labels: weight // 2 for labels, weight in self.calls.items()})
+        self.sampled, self.time_ns, self.period_ns = {}, 0, 0
+
+    def _add_stackless(self, profile: Samples, stack: Stack, time_ns: int) -> None:
+        calls = self.calls or {self._meter: 1}
+        for labels, share_ns in zip(calls, divide(time_ns, list(calls.values())), strict=True):
+            if share_ns:
+                add_sample(profile, (stack, with_defaults(labels, self._thread)), share_ns, 0)
 
 
 class CpuAttribution:
@@ -118,17 +142,23 @@ class CpuAttribution:
     A meter is identified by the labels of its route or task. The empty tuple means that no meter was running.
     """
 
-    def __init__(self, stacks: StackPool) -> None:
-        #: Under a budget, one interval has too few samples of a meter, so its time waits for :meth:`submit_carried`.
-        self.is_budgeted = False
-        self._stacks = stacks
-        self._threads: defaultdict[tuple[int, LabelPairs], _Account] = defaultdict(_Account)
-        #: Combined accounts by thread name and meter, for work that has too few samples in any single thread.
-        self._pools: defaultdict[tuple[str | None, LabelPairs], _Account] = defaultdict(_Account)
+    def __init__(self, names: Mapping[int, str], period_ns: int) -> None:
+        """``names`` is a live view of each Python thread's ``thread`` label. ``period_ns`` is that of the full rate."""
+        self._names, self._period_ns = names, period_ns
+        self._threads: defaultdict[int, _Account] = defaultdict(_Account)
+        self._short_threads: defaultdict[str | None, _Account] = defaultdict(_Account)  #: by name
+        self._meters: dict[tuple[LabelPairs, str], _MeterAccount] = {}
 
-    def add_sample(self, thread: int, key: SampleKey, weight: int, meter: LabelPairs = ()) -> None:
-        """Add a sample. ``weight`` must be positive, and must have the same unit for all samples of a thread."""
-        add_sample(self._threads[thread, meter].sampled, key, weight, 1)
+    def add_sample(
+        self, thread: int, key: SampleKey, weight_ns: int, meter: LabelPairs = (), call: LabelPairs = ()
+    ) -> None:
+        """Add a sample with a positive weight. ``call`` has the labels of the call that it belongs to."""
+        if meter:
+            account = self._meter_account(thread, meter)
+            account.calls[call] += weight_ns
+            add_sample(account.sampled, key, weight_ns, 1)
+        else:
+            add_sample(self._threads[thread].sampled, key, weight_ns, 1)
 
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], weight: int) -> None:
         """Add a sample of a native library's thread, divided equally among the stacks in ``keys``.
@@ -137,55 +167,56 @@ class CpuAttribution:
         """
         for key in keys:
             self.add_sample(thread, key, weight // len(keys))
-            add_sample(self._threads[UNKNOWN_THREADS, ()].sampled, key, weight // len(keys), 0)
+            add_sample(self._threads[UNKNOWN_THREADS].sampled, key, weight // len(keys), 0)
 
-    def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False, meter: LabelPairs = ()) -> None:
-        """Add CPU time that the kernel counted."""
-        account = self._threads[thread, meter]
+    def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False) -> None:
+        """Add CPU time that the kernel counted outside meters."""
+        account = self._threads[thread]
         account.unreported_ns += cpu_ns
         account.total_ns += cpu_ns
         account.has_ended = has_ended
 
-    def take(self, names: Mapping[int, str], is_last: bool) -> Samples:
-        """Return the CPU time per stack since the last call.
+    def add_metered_time(self, thread: int, cpu_ns: int, meter: LabelPairs, period_ns: int = 0) -> None:
+        """Add the CPU time of a meter. ``period_ns`` is the period to which a budget has thinned its samples."""
+        if meter:
+            account = self._meter_account(thread, meter)
+            account.time_ns += cpu_ns
+            account.period_ns = max(account.period_ns, period_ns, self._period_ns)
+        else:
+            self.add_time(thread, cpu_ns)
 
-        ``names`` maps the id of each Python thread to its ``thread`` label.
-        """
+    def take(self, is_last: bool) -> Samples:
+        """Return the CPU time outside meters per stack since the last call."""
         samples: Samples = {}
-        if (unknown := self._threads.pop((UNKNOWN_THREADS, ()), None)) is not None:
+        if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:
             unknown.settle(samples, None, is_due=True)
-        for (thread, meter), account in list(self._threads.items()):
-            if meter or (account.has_ended and account.total_ns < SHORT_THREAD_NS):
-                pool = self._pools[names.get(thread), meter]
+        for thread, account in list(self._threads.items()):
+            if account.has_ended and account.total_ns < SHORT_THREAD_NS:
+                pool = self._short_threads[self._names.get(thread)]
                 for key, values in account.sampled.items():
                     add_sample(pool.sampled, key, *values)
                 pool.unreported_ns += account.unreported_ns
             else:
-                account.settle(samples, names.get(thread), is_last or account.has_ended)
-            if meter or account.has_ended:
-                del self._threads[thread, meter]
-        for (name, meter), pool in self._pools.items():
-            if not meter:
-                pool.settle(samples, name, is_last)
-            elif pool.sampled and pool.unreported_ns and not self.is_budgeted:
-                self._stacks.previous["cpu", name, meter] = [pool.sampled]
-                pool.settle(samples, name, is_last)
+                account.settle(samples, self._names.get(thread), is_last or account.has_ended)
+            if account.has_ended:
+                del self._threads[thread]
+        for name, pool in self._short_threads.items():
+            pool.settle(samples, name, is_last)
         return samples
 
-    def submit_carried(self, profile: Samples, due: Container[LabelPairs] | None) -> None:
-        """Pass the meters' time that :meth:`take` has carried over to the pool, which adds it to ``profile``.
+    def settle_meters(self, profile: Samples, surplus: Samples, now_ns: int, due: Container[LabelPairs] | None) -> None:
+        """Add the time of the meters to the profiles of ``CPU`` and ``CPU_SURPLUS`` of one upload.
 
-        A short time without samples is carried further, unless its meter is ``due``. None means that all are.
+        A short time without samples is carried over, unless its meter is ``due``. With None, nothing is held back.
         """
-        limit_ns = _MAX_BUDGETED_UNSAMPLED_NS if self.is_budgeted else MAX_UNSAMPLED_NS
-        for (name, meter), pool in list(self._pools.items()):
-            if not meter or (pool.sampled and not pool.unreported_ns):
-                continue
-            labels = with_defaults(meter, (("thread", name or "unnamed"),))
-            if not pool.sampled and pool.unreported_ns >= limit_ns:
-                add_sample(profile, ((NOT_SAMPLED,), labels), pool.unreported_ns, 0)
-            elif pool.unreported_ns:
-                if not (pool.sampled or due is None or meter in due):
-                    continue
-                self._stacks.add(("cpu", name, meter), MeasuredTime(pool.unreported_ns, pool.sampled, profile, labels))
-            del self._pools[name, meter]
+        for (meter, _), account in self._meters.items():
+            account.queue.expire(now_ns - MAX_DELAY_NS, surplus)
+            is_due = due is None or meter in due or account.time_ns >= MAX_UNSAMPLED_NS
+            if account.sampled or (account.time_ns and is_due):
+                account.settle(profile, now_ns)
+            if due is None:
+                account.queue.expire(now_ns, surplus)
+
+    def _meter_account(self, thread: int, meter: LabelPairs) -> _MeterAccount:
+        key = meter, self._names.get(thread, "unnamed")
+        return self._meters.get(key) or self._meters.setdefault(key, _MeterAccount(*key))

@@ -18,7 +18,7 @@ from phlareweb.agent.schemas import NO_ROUTE
 STACKS_PER_CPU_SECOND, MIN_STACKS_PER_SECOND = 20, 5
 #: The part for CPU stacks in a service whose calls mostly wait, and in one whose calls only compute.
 _MIN_CPU_SHARE, _MAX_CPU_SHARE = 1 / 3, 2 / 3
-#: A handler's measured time is divided among its stacks in each upload, which is biased if they are too few.
+#: So that a quiet handler has enough stacks within minutes.
 MIN_STACKS_PER_UPLOAD = 4
 MAX_CPU_PERIOD_NS, MAX_WALL_PERIOD_NS = 100_000_000, 500_000_000
 #: Time outside calls is reported only with its next sample, so that must not take long.
@@ -52,7 +52,7 @@ class SamplingPlan(NamedTuple):
     handlers: Mapping[LabelPairs, HandlerPlan]
 
 
-_FULL_RATE = HandlerPlan(0, 0, 0)
+FULL_RATE = HandlerPlan(0, 0, 0)
 
 
 class _Usage(NamedTuple):
@@ -107,7 +107,7 @@ class StackBudget:
             # A call may still turn out to be this handler's. If its beginning were sampled more sparsely than the
             # rest, a rare handler would mostly have no sample of it, and the rest would get its time.
             for name in (handler, *_provisional_names(handler)):
-                plans[name] = _densest(plans.get(name, plan), plan if slow_after_ns else _FULL_RATE)
+                plans[name] = _densest(plans.get(name, plan), plan if slow_after_ns else FULL_RATE)
         thinned = {name: plan for name, plan in plans.items() if plan.wall_period_ns or plan.cpu_period_ns}
         return SamplingPlan(min(cpu_periods.get(NO_HANDLER, 0), _MAX_OTHER_PERIOD_NS), thinned)
 

@@ -10,7 +10,8 @@ from typing import Any
 
 from phlareweb.agent import schemas
 from phlareweb.agent.decoding.attribution import CpuAttribution
-from phlareweb.agent.decoding.budget import HandlerPlan, SamplingPlan, StackBudget
+from phlareweb.agent.decoding.budget import FULL_RATE, HandlerPlan, SamplingPlan, StackBudget
+from phlareweb.agent.decoding.estimator import divide
 from phlareweb.agent.decoding.events import (
     CALL_ID,
     CALL_LABELS,
@@ -28,7 +29,6 @@ from phlareweb.agent.decoding.events import (
     SamplerEvent,
 )
 from phlareweb.agent.decoding.exemplars import MAX_EXEMPLARS_PER_HANDLER, Exemplar, ExemplarSelector
-from phlareweb.agent.decoding.stack_pool import StackPool, divide
 from phlareweb.agent.decoding.wall_time import WallAttribution
 from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.accumulator import add_samples
@@ -108,7 +108,6 @@ class CallLedger:
         definitions: Mapping[int, Any],
         random_bytes: Callable[[int], bytes],
         budget: StackBudget,
-        stacks: StackPool,
     ) -> None:
         #: Returns all labels of a call, given its name.
         self.labels_of: Callable[[CallName], LabelPairs] = cache(
@@ -130,7 +129,7 @@ class CallLedger:
         self._intervals = 0
         self._totals, self._wall, self._exemplars = (
             CallTotals(),
-            WallAttribution(stacks),
+            WallAttribution(),
             ExemplarSelector(random_bytes),
         )
 
@@ -211,13 +210,16 @@ class CallLedger:
         plan = self._plans.get(event.call_labels)
         return min(weight_ns, max(plan.slow_after_ns, _FULL_RATE_WEIGHTS_NS[event.kind])) if plan else weight_ns
 
+    def _plan_of(self, name: CallName) -> HandlerPlan:
+        return self._plans.get(name[0], FULL_RATE)
+
     def _add_metered_times(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Give ``cpu`` the time that each thread used for each handler."""
         times: defaultdict[tuple[int, CallName], list[int]] = defaultdict(list)
         metered_ns, name_of = self._metered_ns, self.name_of
         for thread, call, cpu_ns in map(_meter_of, interval.meters):
             if call in self._running and self.state_of(call):
-                cpu.add_time(thread, cpu_ns, meter=self.meter_of(call))
+                cpu.add_metered_time(thread, cpu_ns, self.meter_of(call), self._plan_of(name_of(call)).cpu_period_ns)
                 self._long[call].cpu_ns += cpu_ns
                 self._budget.cpu_ns[self._definitions[name_of(call)[0]]] += cpu_ns
             else:
@@ -227,7 +229,7 @@ class CallLedger:
             self._add_cpu_time(cpu, thread, name, sum(parts))
 
     def _add_cpu_time(self, cpu: CpuAttribution, thread: int, name: CallName, cpu_ns: int) -> None:
-        cpu.add_time(thread, cpu_ns, meter=self.labels_of(name))
+        cpu.add_metered_time(thread, cpu_ns, self.labels_of(name), self._plan_of(name).cpu_period_ns)
         self._budget.cpu_ns[self._definitions[name[0]]] += cpu_ns
 
     def close_interval(self, interval: Interval, cpu: CpuAttribution) -> None:
@@ -265,12 +267,12 @@ class CallLedger:
 
     @property
     def counted(self) -> Container[LabelPairs]:
-        """All labels of the calls that were counted since the last :meth:`submit_wall_time`."""
+        """All labels of the calls that were counted since the last :meth:`settle_wall_time`."""
         return self._wall.durations
 
-    def submit_wall_time(self, profile: Samples) -> None:
-        """See :meth:`WallAttribution.submit`."""
-        self._wall.submit(profile)
+    def settle_wall_time(self, profile: Samples) -> Samples:
+        """See :meth:`WallAttribution.settle`."""
+        return self._wall.settle(profile)
 
     def take(self) -> SamplesBySchema:
         """Return the profiles of the calls since the last ``take``."""
@@ -288,6 +290,7 @@ class CallLedger:
         self._budget.durations[self._definitions[name[0]]] += durations
         # A nested call has the labels of this one too, and adds its own wall time.
         self._wall.durations[self.labels_of(name)] += sum(durations) - sum(map(_nested_of, headers))
+        self._wall.periods_ns[self.labels_of(name)] = self._plan_of(name).wall_period_ns
         for header in headers[-MAX_EXEMPLARS_PER_HANDLER:]:
             self._exemplars.offer_slow(self._exemplar(header))
 

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from phlareweb.agent.decoding.stack_pool import divide
+from phlareweb.agent.decoding.estimator import divide
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.call_profiles import bucket_bound, bucket_frame
 from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs, Samples, Stack

@@ -1,18 +1,19 @@
-"""Makes the wall time of a route's stacks add up to the duration of its calls."""
+"""Combines the wall samples of calls with their measured durations, by the rules of ``estimator.py``."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from phlareweb.agent.decoding.attribution import MAX_UNSAMPLED_NS
 from phlareweb.agent.decoding.budget import MAX_WALL_PERIOD_NS
+from phlareweb.agent.decoding.estimator import MAX_SCALE, add_scaled, is_dense, total_weight
 from phlareweb.agent.decoding.events import WAITS_FOR_TASKS, SamplerEvent
-from phlareweb.agent.decoding.stack_pool import MeasuredTime, StackPool
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
 from phlareweb.agent.waits import wait_rank
 
+#: At the default rate. The weights do not show it if concurrent tasks share them.
+_PERIOD_NS = 50_000_000
 #: Samples explain at most twice their weight and this much more.
 _SAMPLING_ERROR_NS = 10**9
 _BUDGETED_SAMPLING_ERROR_NS = 6 * MAX_WALL_PERIOD_NS
@@ -28,37 +29,41 @@ def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent
 
 
 class WallAttribution:
-    """Divides the measured duration of each handler's calls among their wall samples."""
+    """Collects the durations and the wall samples of one upload, by the labels of their calls."""
 
-    def __init__(self, stacks: StackPool) -> None:
+    def __init__(self) -> None:
         self.is_budgeted = False
-        self._stacks = stacks
         self.durations: Counter[LabelPairs] = Counter()
         self.sampled: defaultdict[LabelPairs, Samples] = defaultdict(dict)
+        self.periods_ns: Counter[LabelPairs] = Counter()  #: to which a budget has thinned the samples
         self._unexplained_ns: Counter[LabelPairs] = Counter()
 
-    def submit(self, samples: Samples) -> None:
-        """Pass the wall time since the last call to the pool, which adds it to ``samples``."""
+    def settle(self, profile: Samples) -> Samples:
+        """Add the wall time since the last call to ``profile``, and return its ``WALL_RESIDUAL``."""
+        residual: Samples = {}
         for labels, duration_ns in (+self.durations).items():
             sampled = self.sampled[labels]
-            explained_ns = self._explained_ns(labels, duration_ns, sum(weight for weight, _ in sampled.values()))
-            if not (sampled or self.is_budgeted or explained_ns < MAX_UNSAMPLED_NS):
-                explained_ns = 0
-            if explained_ns:
-                self._stacks.add(("wall", labels), MeasuredTime(explained_ns, sampled, samples, labels))
-            if rest_ns := duration_ns - explained_ns:
-                add_sample(samples, ((NOT_SAMPLED,), labels), rest_ns, 0)
-        self.durations.clear()
-        self.sampled.clear()
+            sampled_ns, unseen_ns = total_weight(sampled), 0
+            if self._has_unseen_waits(labels, duration_ns, sampled_ns):
+                unseen_ns = max(duration_ns - sampled_ns, 0)
+            elif sampled_ns and is_dense(duration_ns, max(self.periods_ns[labels], _PERIOD_NS), sampled):
+                sampled_ns = duration_ns
+            add_scaled(profile, sampled, sampled_ns)
+            if unseen_ns:
+                add_sample(profile, ((NOT_SAMPLED,), labels), unseen_ns, 0)
+            residual[(), labels] = [duration_ns - sampled_ns - unseen_ns]
+        for table in (self.durations, self.sampled, self.periods_ns):
+            table.clear()
+        return residual
 
-    def _explained_ns(self, labels: LabelPairs, duration_ns: int, sampled_ns: int) -> int:
-        """Return the part of a duration that belongs to the sampled stacks.
+    def _has_unseen_waits(self, labels: LabelPairs, duration_ns: int, sampled_ns: int) -> bool:
+        """Return whether a handler has fewer samples than chance explains.
 
         A call may wait where the sampler sees no stack: between the chunks of a stream, or in a task of Trio. Scaling
         the samples would charge that wait to the code that ran. The deficit is summed over uploads (a CUSUM test),
         because one upload of a rare handler cannot show it.
         """
-        deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - 2 * sampled_ns)
+        deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - MAX_SCALE * sampled_ns)
         error_ns = _BUDGETED_SAMPLING_ERROR_NS if self.is_budgeted else _SAMPLING_ERROR_NS
         self._unexplained_ns[labels] = min(deficit_ns, 2 * error_ns)
-        return min(duration_ns, sampled_ns) if deficit_ns > error_ns else duration_ns
+        return deficit_ns > error_ns

@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from phlareweb.agent.decoding.aggregator import EventAggregator
 from phlareweb.agent.decoding.budget import SamplingPlan, StackBudget
 from phlareweb.agent.decoding.ring import CallSlot, RingReader
-from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
@@ -32,10 +31,9 @@ class EventLog:
         settings: SamplingSettings,
         notice: Callable[[str], None],
         budget: StackBudget,
-        stacks: StackPool,
     ) -> None:
         """Map the log, and close ``descriptor``."""
-        self._aggregator, self._notice = EventAggregator(settings, os.urandom, budget, stacks), notice
+        self._aggregator, self._notice = EventAggregator(settings, os.urandom, budget), notice
         self._ring: RingReader | None = None
         self._undecoded = bytearray()
         self._sampler_cpu_ns = 0  #: already taken
@@ -100,21 +98,11 @@ class EventLog:
 
     def take(self, is_flush: bool) -> list[ProcessProfile]:
         """Return the profiles since the last call. Unless ``is_flush``, the last few seconds may follow later."""
-        self.submit(is_flush)
-        return self.take_submitted()
-
-    def submit(self, is_flush: bool) -> None:
-        """The first half of :meth:`take`, see :meth:`EventAggregator.submit`."""
         self.read(min_bytes=1)
+        profiles = []
         with self._guard():
             if is_flush:
                 self._aggregator.flush()
-            self._aggregator.submit()
-
-    def take_submitted(self) -> list[ProcessProfile]:
-        """The second half of :meth:`take`."""
-        profiles = []
-        with self._guard():
             profiles += self._aggregator.take()
         return profiles
 

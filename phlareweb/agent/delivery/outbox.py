@@ -77,14 +77,15 @@ class Outbox:
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
         for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
             self._packages.add(process.message, process.source, imports)
+        residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         profiles = [
-            profile for profile in profiles if not (profile.schema.is_gauge or profile.schema == schemas.IMPORTS)
+            profile for profile in profiles if not (profile.schema.is_gauge or profile.schema in schemas.NEVER_UPLOADED)
         ]
         if any(profile.schema == schemas.CALLS for profile in profiles):
             process.note_calls()
         for wall in [profile for profile in profiles if profile.schema == schemas.WALL]:
             if process.message.pool is not None:
-                profiles.append(worker_profile(*process.message.pool, wall))
+                profiles.append(worker_profile(*process.message.pool, wall, residual))
             if process.activity:  # only with wall time, of which a frozen process has none
                 profiles += _profiles(_heartbeat(process.activity), wall.start_ns, wall.end_ns)
                 process.activity = "idle"
@@ -101,8 +102,7 @@ class Outbox:
         group = self._groups.setdefault(
             group_key(message), WorkerGroup(message.destination.upload_seconds, time.monotonic_ns())
         )
-        group.stacks.previous.clear()  # the process may run other code
-        process.log = EventLog(descriptor, message.sampling, self._reporter.notice, group.budget, group.stacks)
+        process.log = EventLog(descriptor, message.sampling, self._reporter.notice, group.budget)
 
     def pause_seconds(self, usual: float) -> float:
         """Return how long the uploader may wait for a message before it calls :meth:`read_logs` and :meth:`upload`."""
@@ -164,10 +164,7 @@ class Outbox:
                 else:
                     process.measure()
                 if process.log is not None:
-                    process.log.submit(is_flush=not only_due)
-            for process in running:
-                if process.log is not None:
-                    self.add(process, process.log.take_submitted())
+                    self.add(process, process.log.take(is_flush=not only_due))
             self._update_groups(destination)
             self._add_snapshots(running)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):

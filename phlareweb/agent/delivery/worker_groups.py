@@ -1,11 +1,10 @@
-"""The processes of one service and release share a budget and their stacks. Runs in the uploader."""
+"""The processes of one service and release share a budget. Runs in the uploader."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
 from phlareweb.agent.decoding.budget import StackBudget
-from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.processes import ProfiledProcess
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
 from phlareweb.agent.delivery.protocol import ProcessMessage
@@ -27,7 +26,7 @@ class WorkerGroup:
     """The state that outlives single workers."""
 
     def __init__(self, upload_seconds: int, now_ns: int) -> None:
-        self.budget, self.stacks = StackBudget(upload_seconds), StackPool()
+        self.budget = StackBudget(upload_seconds)
         self.is_steady = False
         self._warm_up_ns = min(WARM_UP_SECONDS, WARM_UP_UPLOADS * upload_seconds) * 10**9
         self._cost_interval_ns = min(_COST_SECONDS, _COST_UPLOADS * upload_seconds) * 10**9

@@ -8,14 +8,15 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Sample
 from phlareweb.agent.schemas import WEB_POOL, WORKERS
 
 
-def worker_profile(pool: str, workers: int, wall: ProcessProfile) -> ProcessProfile:
+def worker_profile(pool: str, workers: int, wall: ProcessProfile, residual: Samples) -> ProcessProfile:
     """Return the profile of ``WORKERS`` for the time of a wall profile.
 
-    The wall time of calls adds up to their measured durations, includes the calls that are still running, and counts
-    nested calls once. A short call is reported when it ends, so one profile may have more busy time than capacity.
+    With its ``WALL_RESIDUAL``, the wall time of calls adds up to their measured durations, includes the calls that are
+    still running, and counts nested calls once. A short call is reported when it ends, so one profile may have more
+    busy time than capacity.
     """
     by_labels: Counter[LabelPairs] = Counter()
-    for (_, pairs), values in wall.samples.items():
+    for (_, pairs), values in (*wall.samples.items(), *residual.items()):
         by_labels[pairs] += values[0]
     pool_labels = (("worker_pool", pool),)
     samples: Samples = {}

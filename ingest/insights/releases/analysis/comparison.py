@@ -188,7 +188,8 @@ def _process_ratio(left: Side, right: Side) -> float | None:
 def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
     """Return why the observations cannot be tested for significance, or "" if they can."""
     for side, one in zip(sides, totals, strict=True):
-        if not np.isclose(one.steps[:, -1].sum(), side.whole):
+        # The steps still have those markers of an estimate that were too small to be listed as functions.
+        if not np.isclose(one.steps[:, -1].sum(), side.whole, rtol=0.005):
             return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
     left, right = (len(one.steps) for one in totals)
     if min(left, right) < MIN_STEPS:

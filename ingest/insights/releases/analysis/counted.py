@@ -39,7 +39,7 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_REMAINING_IN_HANDLERS,
 )
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS
+from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, CallSite
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
 _MAX_CHECKED: Final = 3
@@ -77,6 +77,9 @@ class FunctionSource(Protocol):
 
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
         """Return the CPU time that one stack stands for on each side. Without handlers, that outside calls."""
+
+    def has_few_samples(self, site: CallSite) -> bool:
+        """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
 
     def overhead_ns(self, *handlers: Handler) -> float:
         """Return the change in CPU time per call that the profilers can explain."""
@@ -210,7 +213,9 @@ def _by_handler(
         return None
     is_everywhere = is_run.sum() >= MIN_HANDLERS and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
     was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
-    return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, grown_line(was, now)))
+    if (site := grown_line(was, now)) and source.has_few_samples(site):
+        site = None
+    return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, site))
 
 
 def _is_sampling_noise(own_ns: F64, total_ns: F64, stack_ns: Sequence[float], *, is_trusted: bool) -> bool:

@@ -12,9 +12,8 @@ from phlareweb.agent.decoding.attribution import (
     CpuAttribution,
     PossibleCaller,
 )
-from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.delivery.profiles import Samples
-from phlareweb.agent.schemas import SampleKey
+from phlareweb.agent.schemas import BETWEEN_SAMPLES, SampleKey
 
 MS = 1_000_000
 NAMES = dict.fromkeys(range(1, 100), "worker")
@@ -29,105 +28,115 @@ def milliseconds(samples: Samples) -> dict[str, float]:
 
 
 def test_each_thread_has_its_own_total_however_often_it_was_sampled() -> None:
-    cpu = CpuAttribution(StackPool())
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_sample(1, key("render"), 3)
     cpu.add_sample(1, key("parse"), 1)
     cpu.add_sample(2, key("hash"), 1)
     cpu.add_time(1, 40 * MS)
     cpu.add_time(2, 90 * MS)
 
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"render": 30, "parse": 10, "hash": 90}
+    assert milliseconds(cpu.take(is_last=False)) == {"render": 30, "parse": 10, "hash": 90}
 
 
 def test_time_without_a_sample_waits_for_the_next_one() -> None:
-    cpu = CpuAttribution(StackPool())
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_time(1, 3 * MS)
-    assert cpu.take(NAMES, is_last=False) == {}
+    assert cpu.take(is_last=False) == {}
 
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, 2 * MS)
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"render": 5}
+    assert milliseconds(cpu.take(is_last=False)) == {"render": 5}
 
 
 def test_time_of_a_thread_without_recent_samples_goes_to_the_not_sampled_frame() -> None:
-    cpu = CpuAttribution(StackPool())
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, MS)
-    cpu.take(NAMES, is_last=False)
+    cpu.take(is_last=False)
     cpu.add_time(1, MAX_UNSAMPLED_NS)
 
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"[not sampled]": MAX_UNSAMPLED_NS / MS}
+    assert milliseconds(cpu.take(is_last=False)) == {"[not sampled]": MAX_UNSAMPLED_NS / MS}
 
 
 def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() -> None:
-    cpu = CpuAttribution(StackPool())
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_sample(1, key("handle"), 1)
     for thread in range(1, 11):
         cpu.add_time(thread, MS, has_ended=True)
     cpu.add_sample(11, key("export"), 1)
     cpu.add_time(11, 100 * MS, has_ended=True)
 
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"handle": 10, "export": 100}
+    assert milliseconds(cpu.take(is_last=False)) == {"handle": 10, "export": 100}
 
 
-def carried(cpu: CpuAttribution, stacks: StackPool, due: list | None) -> dict:
-    cpu.submit_carried(profile := {}, due)
-    stacks.settle()
-    return profile
+CART, PING = (("route", "/cart"),), (("route", "/ping"),)
+
+
+def settled(cpu: CpuAttribution, due: list | None, seconds: int = 0) -> tuple[Samples, Samples]:
+    cpu.settle_meters(profile := {}, surplus := {}, seconds * 10**9, due)
+    return profile, surplus
 
 
 def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() -> None:
-    cpu, cart, ping = CpuAttribution(stacks := StackPool()), (("route", "/cart"),), (("route", "/ping"),)
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_sample(1, key("poll"), 9)
-    cpu.add_sample(1, key("cart"), 1, cart)
+    cpu.add_sample(1, key("cart"), 10 * MS, CART, CART)
     cpu.add_time(1, 2 * MS)
     for thread in (1, 2):
-        cpu.add_time(thread, 3 * MS, meter=cart)
-    cpu.add_time(2, MS, meter=ping)
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"poll": 2, "cart": 6}
+        cpu.add_metered_time(thread, 3 * MS, CART)
+    cpu.add_metered_time(2, MS, PING)
 
-    ((stack, labels), values), *others = carried(cpu, stacks, None).items()
-    assert (stack[0][0], dict(labels)["route"], values[0], others) == ("[not sampled]", "/ping", MS, [])
+    assert milliseconds(cpu.take(is_last=False)) == {"poll": 2}
+    assert milliseconds(settled(cpu, [CART])[0]) == {"cart": 6}
+    assert settled(cpu, [PING])[0] == {(BETWEEN_SAMPLES, (("thread", "worker"), *PING)): [MS, 0]}
 
 
-def test_carried_time_of_a_route_follows_its_earlier_samples_but_not_their_spans() -> None:
-    cpu, cart, ping = CpuAttribution(stacks := StackPool()), (("route", "/cart"),), (("route", "/ping"),)
-    stack = key("view")[0]
-    cpu.add_sample(1, (stack, (*cart, ("span_id", "1"))), 4, cart)
-    cpu.add_time(1, 5 * MS, meter=cart)
-    cpu.take(NAMES, is_last=False)
-    cpu.add_time(1, 2 * MS, meter=cart)
-    cpu.add_time(1, MS, meter=ping)
+def test_a_sample_covers_later_time_only_briefly_and_up_to_its_weight() -> None:
+    cpu, uploads = CpuAttribution(NAMES, 10 * MS), []
+    cpu.add_sample(1, key("view"), 10 * MS, CART, CART)
+    for seconds in (0, 10, 30):
+        cpu.add_metered_time(1, 3 * MS, CART)
+        uploads.append(tuple(map(milliseconds, settled(cpu, [CART], seconds))))
 
-    assert cpu.take(NAMES, is_last=False) == {}
-    assert carried(cpu, stacks, [cart]) == {(stack, cart): [2 * MS, 0]}
-    assert milliseconds(carried(cpu, stacks, [cart, ping])) == {"[not sampled]": 1}
+    assert uploads[:2] == [({"view": 3}, {})] * 2
+    assert uploads[2] == ({"[not sampled];[between samples]": 3}, {"view": 4, "[surplus]": 4})
+
+
+def test_time_without_a_stack_belongs_to_the_calls_that_run_under_the_meter() -> None:
+    """In an event loop, a cheap route's meter runs on while the tasks of others compute."""
+    cpu = CpuAttribution(NAMES, 10 * MS)
+    cpu.add_sample(1, (key("cart")[0], CART), 10 * MS, PING, CART)
+    cpu.add_metered_time(1, 25 * MS, PING)
+
+    assert {dict(labels)["route"] for _, labels in settled(cpu, None)[0]} == {"/cart"}
 
 
 def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
-    cpu = CpuAttribution(StackPool())
+    cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
     cpu.add_time(200, 10 * MS)
     cpu.add_time(UNKNOWN_THREADS, 30 * MS)
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"left": 20, "right": 20}
+    assert milliseconds(cpu.take(is_last=False)) == {"left": 20, "right": 20}
 
     cpu.add_time(UNKNOWN_THREADS, 7 * MS)
-    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"[native threads]": 7}
+    assert milliseconds(cpu.take(is_last=False)) == {"[native threads]": 7}
 
 
 def test_the_total_is_exact_for_any_order_of_events() -> None:
-    rng, cpu = random.Random(5), CpuAttribution(stacks := StackPool())
+    rng, cpu = random.Random(5), CpuAttribution(NAMES, 10 * MS)
     counted = reported = 0
     for step in range(5000):
         thread, meter = rng.randrange(12), rng.choice([(), (("route", "/a"),), (("route", "/b"),)])
         if rng.random() < 0.3:
-            cpu.add_sample(thread, key(rng.choice("abcde")), rng.randint(1, 4), meter)
+            cpu.add_sample(thread, key(rng.choice("abcde")), rng.randint(1, 40 * MS), meter)
         counted += (cpu_ns := rng.randrange(15 * MS))
-        cpu.add_time(thread, cpu_ns, not meter and rng.random() < 0.2, meter)
+        if meter:
+            cpu.add_metered_time(thread, cpu_ns, meter, rng.choice([0, 100 * MS]))
+        else:
+            cpu.add_time(thread, cpu_ns, rng.random() < 0.2)
         if rng.random() < 0.05 or step == 4999:
-            reported += sum(values[0] for values in cpu.take(NAMES, is_last=step == 4999).values())
-            reported += sum(values[0] for values in carried(cpu, stacks, None if step == 4999 else [meter]).values())
-            cpu.is_budgeted = rng.random() < 0.5
+            reported += sum(values[0] for values in cpu.take(is_last=step == 4999).values())
+            reported += sum(values[0] for values in settled(cpu, None if step == 4999 else [meter], step)[0].values())
 
     assert reported == counted
 

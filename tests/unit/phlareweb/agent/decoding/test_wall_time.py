@@ -1,4 +1,4 @@
-"""Wall samples are scaled to the measured duration, unless the calls also wait where there is no stack."""
+"""Dense wall samples are scaled to the measured duration, unless the calls also wait where there is no stack."""
 
 from collections import Counter
 from random import Random
@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from phlareweb.agent.decoding.stack_pool import StackPool
 from phlareweb.agent.decoding.wall_time import WallAttribution, most_specific
 
 MS, PERIOD_MS = 10**6, 50
@@ -14,36 +13,32 @@ LABELS = (("route", "/export"),)
 RENDER = ((("render", "views.py", 3),), LABELS)
 
 
-def shares(wall, stacks, duration_ms, visible_ms, uploads=400):
+def shares(wall, duration_ms, visible_ms, uploads=400):
     """Simulate uploads whose calls have a stack for ``visible_ms``. Return each leaf's share of their duration."""
-    rng, samples = Random(1), {}
+    rng, samples, residual_ns = Random(1), {}, 0
     for _ in range(uploads):
         wall.durations[LABELS] += duration_ms * MS
         if count := sum(rng.random() < 1 / PERIOD_MS for _ in range(visible_ms)):
             wall.sampled[LABELS][RENDER] = [count * PERIOD_MS * MS, count]
-        wall.submit(samples)
-        stacks.settle()
-    assert sum(values[0] for values in samples.values()) == uploads * duration_ms * MS
+        residual_ns += wall.settle(samples)[(), LABELS][0]
+    assert sum(values[0] for values in samples.values()) + residual_ns == uploads * duration_ms * MS
     return Counter({stack[0][0]: values[0] / (uploads * duration_ms * MS) for (stack, _), values in samples.items()})
 
 
 @pytest.mark.parametrize("duration_ms", [10, 150, 5000])
-def test_sampling_noise_is_scaled_away(duration_ms):
-    assert shares(WallAttribution(stacks := StackPool()), stacks, duration_ms, duration_ms)["render"] > 0.95
+def test_sampling_noise_is_not_taken_for_a_wait_without_a_stack(duration_ms):
+    assert shares(WallAttribution(), duration_ms, duration_ms).keys() == {"render"}
 
 
 @pytest.mark.parametrize("duration_ms", [150, 800, 5000])
 def test_a_wait_without_a_stack_is_not_charged_to_the_code_that_ran(duration_ms):
-    # The first uploads of a rare handler are still scaled.
-    assert shares(WallAttribution(stacks := StackPool()), stacks, duration_ms, duration_ms // 5)[
-        "render"
-    ] == pytest.approx(0.2, abs=0.05)
+    assert shares(WallAttribution(), duration_ms, duration_ms // 5)["render"] == pytest.approx(0.2, abs=0.05)
 
 
 def test_scaling_resumes_after_one_long_wait():
-    wall = WallAttribution(stacks := StackPool())
-    assert shares(wall, stacks, 600_000, 0, uploads=1) == {"[not sampled]": 1}
-    assert shares(wall, stacks, 150, 150)["render"] > 0.98
+    wall = WallAttribution()
+    assert shares(wall, 600_000, 0, uploads=1) == {"[not sampled]": 1}
+    assert shares(wall, 1500, 1500)["render"] > 0.98
 
 
 def test_a_greenlet_that_waits_for_a_pool_yields_its_time_to_the_worker():
