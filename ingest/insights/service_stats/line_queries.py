@@ -80,9 +80,10 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
         return CallBreakdown(0, [])
     wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
-    wall = scaled_to(duration_ns / calls, wall, _MAX_SAMPLE_NS[WALL_TIME] / calls)
-    wall = _with_samples(reader, sel, WALL_TIME, wall, duration_ns, calls)
-    cpu = _with_samples(reader, sel, CPU_TIME, cpu, duration_ns, calls)
+    wall_counts, cpu_counts = (_read_counts(reader, sel, kind, duration_ns) for kind in (WALL_TIME, CPU_TIME))
+    if wall_counts != []:  # what a script's run lacks is not chance, but the start of its interpreter
+        wall = scaled_to(duration_ns / calls, wall, _MAX_SAMPLE_NS[WALL_TIME] / calls)
+    wall, cpu = _with_counts(wall, wall_counts, WALL_TIME, calls), _with_counts(cpu, cpu_counts, CPU_TIME, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     cpu = with_compiled_queries(cpu, sql, wall)
     driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
@@ -99,14 +100,20 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
     return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
 
 
-def _with_samples(
-    reader: PageReader, sel: Selection, kind: ProfileType, costs: list[StackCost], total_ns: float, divisor: float
+def _read_counts(reader: PageReader, sel: Selection, kind: ProfileType, total_ns: float) -> list[StackCost] | None:
+    """Return the numbers of samples behind a table of ``total_ns``, or None if they do not matter."""
+    if kind not in SAMPLE_COUNTS or total_ns >= _PLENTY_OF_SAMPLES * _MAX_SAMPLE_NS[kind]:
+        return None
+    return stack_costs(reader.stacks(sel, SAMPLE_COUNTS[kind]), CostKind.OTHER)
+
+
+def _with_counts(
+    costs: list[StackCost], counts: list[StackCost] | None, kind: ProfileType, divisor: float
 ) -> list[StackCost]:
-    """Add what one sample stands for to costs that were divided by ``divisor``. Their table shows ``total_ns``."""
-    if not costs or kind not in SAMPLE_COUNTS or total_ns >= _PLENTY_OF_SAMPLES * _MAX_SAMPLE_NS[kind]:
+    """Add what one sample stands for to costs that were divided by ``divisor``."""
+    if counts is None or not costs:
         return costs
-    counts = stack_costs(reader.stacks(sel, SAMPLE_COUNTS[kind]), CostKind.OTHER)
-    # The stacks of a script's run have no counts, and are never thinned.
+    # Runs of scripts and exemplar calls have no counts. They are sampled at the full rate.
     return with_sample_counts(costs, counts, (_MAX_SAMPLE_NS if counts else _FULL_RATE_SAMPLE_NS)[kind] / divisor)
 
 
@@ -127,7 +134,7 @@ def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_cal
     if not calls:
         return CallBreakdown(0, [])
     wall, cpu = (
-        with_sample_counts(stack_costs(read(sampled), kind, calls), (), _FULL_RATE_SAMPLE_NS[clock] / calls)
+        _with_counts(stack_costs(read(sampled), kind, calls), [], clock, calls)
         for sampled, kind, clock in ((SAMPLED_WALL, CostKind.WAIT, WALL_TIME), (SAMPLED_CPU, CostKind.CPU, CPU_TIME))
     )
     wall = extrapolated(wall, calls)
@@ -155,7 +162,7 @@ def read_shares(reader: PageReader, sel: Selection, kind: ProfileType) -> list[S
     profile = reader.stacks(sel, kind)
     total = float(profile.node_self.sum())
     costs = stack_costs(profile, CostKind.CPU if kind.is_cpu_time else CostKind.OTHER, total)
-    return _with_samples(reader, sel, kind, costs, total, total)
+    return _with_counts(costs, _read_counts(reader, sel, kind, total), kind, total)
 
 
 def read_heap(reader: PageReader, sel: Selection, kind: ProfileType, at_ms: int) -> list[StackCost]:

@@ -289,8 +289,10 @@ class CallLedger:
         self._totals.add(self._definitions[name[0]], durations)
         self._budget.durations[self._definitions[name[0]]] += durations
         # A nested call has the labels of this one too, and adds its own wall time.
-        self._wall.durations[self.labels_of(name)] += sum(durations) - sum(map(_nested_of, headers))
-        self._wall.periods_ns[self.labels_of(name)] = self._plan_of(name).wall_period_ns
+        own_ns = sum(durations) - sum(map(_nested_of, headers))
+        self._wall.add_calls(
+            self.labels_of(name), own_ns, min(durations[0], own_ns), self._plan_of(name).wall_period_ns
+        )
         for header in headers[-MAX_EXEMPLARS_PER_HANDLER:]:
             self._exemplars.offer_slow(self._exemplar(header))
 

@@ -26,6 +26,8 @@ from phlareweb.agent.schemas import SURPLUS, SampleKey, add_sample
 
 #: The expected samples of a dense stratum, which bounds the bias at 1.25 % of its time.
 DENSE_SAMPLES = 20
+#: A stratum is also dense if each call lasts this many periods, because no call is then missed.
+_DENSE_CALL_SAMPLES = 4
 #: Chance does not leave a dense stratum with less than half of its weight. The sampler has not seen the rest.
 MAX_SCALE = 2
 #: Two further uploads at the default interval.
@@ -47,14 +49,15 @@ def total_weight(sampled: Samples) -> int:
     return sum([weight for weight, _ in sampled.values()])
 
 
-def is_dense(time_ns: int, period_ns: int, sampled: Samples) -> bool:
+def is_dense(time_ns: int, period_ns: int, sampled: Samples, shortest_call_ns: int = 0) -> bool:
     """Return whether a stratum may be scaled. ``period_ns`` is the largest weight that the sampler was told to use.
 
     The number of samples must not decide: a slow call has many light ones, while the heavy ones of the usual calls
     may be missing. The samples only show whether the sampler was slower than planned.
     """
     count = sum([count for _, count in sampled.values()])
-    return time_ns >= DENSE_SAMPLES * max(period_ns, total_weight(sampled) // (count or 1))
+    period_ns = max(period_ns, total_weight(sampled) // (count or 1))
+    return time_ns >= DENSE_SAMPLES * period_ns or shortest_call_ns >= _DENSE_CALL_SAMPLES * period_ns
 
 
 def add_scaled(profile: Samples, sampled: Samples, time_ns: int) -> None:

@@ -35,8 +35,15 @@ class WallAttribution:
         self.is_budgeted = False
         self.durations: Counter[LabelPairs] = Counter()
         self.sampled: defaultdict[LabelPairs, Samples] = defaultdict(dict)
-        self.periods_ns: Counter[LabelPairs] = Counter()  #: to which a budget has thinned the samples
+        self._periods_ns: Counter[LabelPairs] = Counter()
+        self._shortest_ns: Counter[LabelPairs] = Counter()
         self._unexplained_ns: Counter[LabelPairs] = Counter()
+
+    def add_calls(self, labels: LabelPairs, duration_ns: int, shortest_ns: int, period_ns: int) -> None:
+        """Add some calls. ``period_ns`` is the period to which a budget has thinned their samples."""
+        self.durations[labels] += duration_ns
+        self._shortest_ns[labels] = min(self._shortest_ns.get(labels, shortest_ns), shortest_ns)
+        self._periods_ns[labels] = max(period_ns, _PERIOD_NS)
 
     def settle(self, profile: Samples) -> Samples:
         """Add the wall time since the last call to ``profile``, and return its ``WALL_RESIDUAL``."""
@@ -46,13 +53,13 @@ class WallAttribution:
             sampled_ns, unseen_ns = total_weight(sampled), 0
             if self._has_unseen_waits(labels, duration_ns, sampled_ns):
                 unseen_ns = max(duration_ns - sampled_ns, 0)
-            elif sampled_ns and is_dense(duration_ns, max(self.periods_ns[labels], _PERIOD_NS), sampled):
+            elif sampled_ns and is_dense(duration_ns, self._periods_ns[labels], sampled, self._shortest_ns[labels]):
                 sampled_ns = duration_ns
             add_scaled(profile, sampled, sampled_ns)
             if unseen_ns:
                 add_sample(profile, ((NOT_SAMPLED,), labels), unseen_ns, 0)
             residual[(), labels] = [duration_ns - sampled_ns - unseen_ns]
-        for table in (self.durations, self.sampled, self.periods_ns):
+        for table in (self.durations, self.sampled, self._periods_ns, self._shortest_ns):
             table.clear()
         return residual
 

@@ -106,4 +106,4 @@ def test_the_slowest_percent_of_similar_calls_is_one_percent(page: GetPage) -> N
     html = page("/endpoint", **QUOTE, show="slow")
 
     assert "mean of 1 recorded call " in html
-    assert "waiting 165 ms" in line_rows(html)[0]
+    assert "waiting ~165 ms" in line_rows(html)[0]

@@ -32,10 +32,12 @@ MIXES = {
         Step("export", 600, is_cpu=True, chance=0.01),
         Step("retry", 1500, chance=0.01),
     ),
+    "long calls": (Step("parse", 10, is_cpu=True), Step("connect", 30), Step("fetch", 250), Step("render", 20, True)),
 }
 SEEDS, ALL_UPLOADS, RANGE = 6, 10**6, (-60, 7000)
 #: Calls per second, workers, and the calls of one seed.
 LOADS = [(0.05, 1, 1000), (0.05, 64, 1000), (1, 1, 1500), (1, 4, 1500), (15, 8, 4000), (200, 1, 8000), (200, 64, 8000)]
+CASES = [*((mix, *load) for mix in list(MIXES)[:2] for load in LOADS), ("long calls", 0.05, 4, 300)]
 
 
 def line_table(service: SampledService) -> dict[str, LineCosts]:
@@ -64,8 +66,7 @@ def expected_shares(service: SampledService, steps: list[Step]) -> Counter[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_budget", [False, True])
-@pytest.mark.parametrize(("per_second", "workers", "calls"), LOADS)
-@pytest.mark.parametrize("mix", MIXES)
+@pytest.mark.parametrize(("mix", "per_second", "workers", "calls"), CASES)
 def test_the_mean_share_of_each_function_is_true(mix, per_second, workers, calls, has_budget):
     steps, errors = MIXES[mix], Counter()
     for seed in range(SEEDS):
