@@ -35,6 +35,12 @@ OUTGOING_DURATION: Final = ProfileType("outgoing", "duration", "nanoseconds", ""
 OUTGOING_ERRORS: Final = ProfileType("outgoing", "errors", "count", "", "")
 #: Incoming requests. The only frame is a checksum of the name that they were addressed to.
 ADDRESSED_CALLS: Final = ProfileType("call_hosts", "addressed", "count", "", "")
+#: Calls by status, attempts by destination and status, and tasks by queue; see :mod:`ingest.profiles.outcomes`.
+CALL_OUTCOMES: Final = ProfileType("call_outcomes", "outcomes", "count", "", "")
+DESTINATION_OUTCOMES: Final = ProfileType("destination_outcomes", "attempts", "count", "", "")
+TASKS_SENT: Final = ProfileType("tasks_sent", "sent", "count", "", "")
+#: The part of the sent tasks that was not due yet.
+TASKS_DELAYED: Final = ProfileType("tasks_sent", "delayed", "count", "", "")
 #: The calls whose time in a queue is known, and that time.
 QUEUED_CALLS: Final = ProfileType("call_queue", "queued", "count", "", "")
 QUEUE_TIME: Final = ProfileType("call_queue", "wait", "nanoseconds", "", "")
@@ -64,6 +70,9 @@ MAIN_COUNTS: Final = (
     QUERIES,
     OUTGOING_CALLS,
     ADDRESSED_CALLS,
+    CALL_OUTCOMES,
+    DESTINATION_OUTCOMES,
+    TASKS_SENT,
     QUEUE_TIME,
     BACKLOG_WALL,
     CPU_SURPLUS,

@@ -89,7 +89,9 @@ def log_imports(sample: bytes, /) -> None:
 def begin_call(pairs: LabelPairs, /) -> Call:
     """See ``Recorder.begin_call``."""
 
-def count_query(start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None:
+def count_query(
+    start_ns: int, operation: Operation = None, suspended: FrameType | None = None, outcome: str | None = None, /
+) -> None:
     """See ``Recorder.count_query``."""
 
 def call_site() -> int:
@@ -153,9 +155,13 @@ def hook_locks(
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
 
 def observe_queries(
-    owner: type, method: str, observer: Callable[[object, int, int, bool], None], timing: object, /
+    owner: type,
+    method: str,
+    observer: Callable[[object, object, int, int, BaseException | None], None],
+    timing: object,
+    /,
 ) -> bool:
-    """After each call of a C method, pass its first argument, duration, weight and failure to ``observer``.
+    """After each call of a C method, pass its object, first argument, duration, weight and exception to ``observer``.
 
     Calls are not observed while the context variable ``timing`` has the ``Timing`` of a query.
     """

@@ -9,6 +9,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Stack
+from phlareweb.agent.reasons import reason_of
+from phlareweb.agent.schemas import REASON_FILE
 from phlareweb.agent.stacks import cut, frame_of
 
 #: The partial hides the clock from freezegun, which replaces it in the globals of every module.
@@ -20,6 +22,7 @@ class Call(Protocol):
     """A call that ``ProcessProfiler.begin_call`` began. Any thread may use it."""
 
     state: Any  #: free for the integration that began the call; initially None
+    status: int  #: of HTTP, or below 100 of gRPC; initially 0
 
     @property
     def pairs(self) -> LabelPairs:
@@ -63,7 +66,10 @@ def running_call() -> Call | None:
 
 
 def failure_stack(cause: BaseException | str) -> Stack:
-    """Return the stack of a failure: a frame with its name, followed by the frames of an exception's traceback."""
+    """Return the stack of a failure: a frame with its name, followed by the frames of an exception's traceback.
+
+    If the exception has a reason, a last frame names it.
+    """
     if isinstance(cause, str):
         return ((str.__str__(cause), "", 0),)
     frames: list[Frame] = []
@@ -71,4 +77,5 @@ def failure_stack(cause: BaseException | str) -> Stack:
     while traceback is not None:
         frames.append(frame_of(traceback.tb_frame, traceback.tb_lineno))
         traceback = traceback.tb_next
-    return cut([(type(cause).__name__, "", 0), *reversed(frames)])
+    stack = cut([(type(cause).__name__, "", 0), *reversed(frames)])
+    return (*stack, (reason, REASON_FILE, 0)) if (reason := reason_of(cause)) else stack

@@ -7,7 +7,7 @@ decides. Code that runs in the program's threads never catches ``Exception`` or 
 from __future__ import annotations
 
 from opcode import opmap
-from types import FrameType, FunctionType
+from types import FrameType, FunctionType, TracebackType
 
 _RAISE = bytes([opmap["RAISE_VARARGS"]])
 _CO_VARARGS = 0x04
@@ -17,14 +17,19 @@ def is_own_error(error: BaseException) -> bool:
     """Return whether the code that has caught ``error`` also caused it. In doubt, it is the program's."""
     if not isinstance(error, Exception):
         return False
-    traceback, instruction = error.__traceback__, b""
+    traceback, is_raise = error.__traceback__, False
     while traceback is not None:
         if _has_interrupted(traceback.tb_frame):
             return False
-        instruction = traceback.tb_frame.f_code.co_code[traceback.tb_lasti : traceback.tb_lasti + 1]
+        is_raise = is_at_raise(traceback)
         traceback = traceback.tb_next
     # Without a `raise` statement it comes from C code, which passes arguments, or from another thread, which cannot.
-    return instruction == _RAISE or _was_given_arguments(error)
+    return is_raise or _was_given_arguments(error)
+
+
+def is_at_raise(traceback: TracebackType) -> bool:
+    """Return whether an entry of a traceback is at a ``raise`` statement."""
+    return traceback.tb_frame.f_code.co_code[traceback.tb_lasti : traceback.tb_lasti + 1] == _RAISE
 
 
 def is_own_frame(frame: FrameType) -> bool:

@@ -1,4 +1,4 @@
-"""What ``count_query`` counts: SQL queries, outgoing calls, waits in a queue, and requests by host name."""
+"""What ``count_query`` counts: SQL queries, outgoing calls, waits in a queue, requests by host name, tasks sent."""
 
 from __future__ import annotations
 
@@ -8,18 +8,27 @@ from typing import TypeAlias
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import bucket_frame
-from phlareweb.agent.delivery.profiles import ProfileSchema, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 
-SQL, OUTGOING, QUEUE, INCOMING = range(4)
-#: The kind, the statement or destination, the number that it counts as, and how many of those failed.
+SQL, OUTGOING, QUEUE, INCOMING, TASK_SENT, _NOTHING = range(6)
+#: The kind, the statement or destination, the number that it counts as, and how many of those failed or, of
+#: tasks, are delayed.
 Tally: TypeAlias = tuple[int, str | None, int, int]
 #: One SQL query is just its statement, or None if statements are not sent.
 Operation: TypeAlias = Tally | str | None
 QUEUE_WAIT: Tally = (QUEUE, None, 1, 0)
+#: An attempt that counts only with its outcome, such as one to connect.
+ONLY_OUTCOME: Tally = (_NOTHING, None, 0, 0)
 
 #: The result of ``ProcessProfiler.call_site`` in the coroutine that awaits the current function, if that function runs
 #: in another thread.
 awaiting: ContextVar[object] = ContextVar("phlare_awaiting", default=None)
+
+
+def outcome_samples(outcome: str, operation: Operation, pairs: LabelPairs, times: int) -> Samples:
+    """Return the sample of ``DESTINATION_OUTCOMES`` for an operation that had one outcome several times."""
+    weight = max(1, operation[2]) if operation and isinstance(operation, tuple) else 1
+    return {(((outcome, "", 0),), pairs): [weight * times]}
 
 
 def operation_samples(
@@ -29,6 +38,10 @@ def operation_samples(
     kind, name, count, errors = operation if operation and isinstance(operation, tuple) else (SQL, operation, 1, 0)
     if kind == INCOMING:
         return schemas.CALL_HOSTS, {((str(name), "", 0),): [count * len(durations_ns)]}
+    if kind == TASK_SENT:
+        return schemas.TASKS_SENT, {((str(name), "", 0),): [count * len(durations_ns), errors * len(durations_ns)]}
+    if kind == _NOTHING:
+        return schemas.DESTINATION_OUTCOMES, {}
     if kind == QUEUE:
         buckets: dict[Stack, list[int]] = {}
         for duration_ns in durations_ns:

@@ -17,10 +17,17 @@ class QueryCounter(Protocol):
     """Counts a query that began at ``start_ns`` and has just ended, for the stack that called the caller.
 
     ``operation`` says what it was. If the query runs in a greenlet, ``suspended`` is the innermost frame of the
-    greenlet that awaits its result.
+    greenlet that awaits its result. ``outcome`` is its frame in ``DESTINATION_OUTCOMES``.
     """
 
-    def __call__(self, start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None: ...
+    def __call__(
+        self,
+        start_ns: int,
+        operation: Operation = None,
+        suspended: FrameType | None = None,
+        outcome: str | None = None,
+        /,
+    ) -> None: ...
 
 
 class Recorder(ABC):

@@ -17,6 +17,16 @@ POLLS_PER_THRESHOLD = 4
 SQL_FILE = "<sql>"
 #: The file of a frame whose name is the destination of an outgoing call.
 OUTGOING_FILE = "<outgoing>"
+#: The file of the frame that carries a failure's reason to the uploader, which removes it.
+REASON_FILE = "<reason>"
+#: The status of a success in a protocol that has no name for it.
+OK = "ok"
+#: By their number.
+GRPC_STATUSES = (
+    *("OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS"),
+    *("PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED"),
+    *("INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED"),
+)
 
 _NS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
 _SPACE = ("space", _BYTES)
@@ -52,6 +62,13 @@ OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), (
 CALL_QUEUE = ProfileSchema("call_queue", (("queued", _COUNT), ("wait", _NS)))
 #: Requests by the checksum of their ``Host`` header.
 CALL_HOSTS = ProfileSchema("call_hosts", (("addressed", _COUNT),))
+#: The only frame is, for example, ``ok``, ``HTTP 403``, ``failed`` or ``HTTP 500 failed: ENOSPC``.
+CALL_OUTCOMES = ProfileSchema("call_outcomes", (("outcomes", _COUNT),))
+#: The only frame is, for example, ``postgresql db-1:5432: ECONNREFUSED``. A status that begins with ``then`` is that of
+#: an attempt that was already counted, and failed while its response was read.
+DESTINATION_OUTCOMES = ProfileSchema("destination_outcomes", (("attempts", _COUNT),))
+#: The only frame is ``TASK to QUEUE``. The second value is the part that is not due yet.
+TASKS_SENT = ProfileSchema("tasks_sent", (("sent", _COUNT), ("delayed", _COUNT)))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))

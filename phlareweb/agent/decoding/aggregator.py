@@ -33,7 +33,7 @@ from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
-from phlareweb.agent.queries import operation_samples
+from phlareweb.agent.queries import operation_samples, outcome_samples
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
 
@@ -281,12 +281,18 @@ class EventAggregator:
             groups[query[REFERENCE], query[COUNT], query[LABELS], name_of(query[CALL_ID]), long_call].append(
                 query[VALUE]
             )
-        for (sites, statement, labels, call, long_call), durations in groups.items():
+        for (sites, definitions, labels, call, long_call), durations in groups.items():
+            outcome, statement = divmod(definitions, 1 << 32)
             stack, awaiting = interval.sites[sites]
             if awaiting:
                 stack = cut(stack + awaiting)
             schema, samples = operation_samples(self._definitions[statement], stack, durations)
             pairs = self._labeller.of_work(labels, call)
+            if outcome:
+                counted = outcome_samples(
+                    self._definitions[outcome], self._definitions[statement], pairs, len(durations)
+                )
+                add_samples(self._profiles[schemas.DESTINATION_OUTCOMES], counted)
             if long_call and self._calls.add_long_operations(long_call, schema, samples):
                 pairs += self._calls.state_of(long_call)
             if statement:

@@ -18,6 +18,7 @@ from phlareweb.agent.decoding.events import (
     COUNT,
     CPU,
     DETAIL,
+    LABELS,
     OUTER_LABELS,
     REFERENCE,
     TASK,
@@ -51,6 +52,7 @@ _FULL_RATE_WEIGHTS_NS = {CPU: 16_000_000, WALL: 150_000_000, TASK: 250_000_000}
 
 _name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
 _handler_of = itemgetter(CALL_LABELS)
+_status_of = itemgetter(LABELS)
 _group_of = itemgetter(CALL_LABELS, OUTER_LABELS, THREAD, DETAIL)
 _meter_of = itemgetter(THREAD, CALL_ID, COUNT)
 _call_of, _duration_of, _cpu_of, _nested_of = map(itemgetter, (CALL_ID, VALUE, COUNT, REFERENCE))
@@ -244,7 +246,9 @@ class CallLedger:
                 self._count((own, outer), headers)
         for call, failure in interval.failures.items():
             if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
-                self._totals.add_failure(self._definitions[header[CALL_LABELS]], header[VALUE], failure)
+                self._totals.add_failure(
+                    self._definitions[header[CALL_LABELS]], header[VALUE], failure, _status_of(header)
+                )
                 self._exemplars.offer_failed(self._exemplar(header))
         for call in interval.calls.keys() & self._sampled.keys():
             labels, sampled = self.labels_of(self.name_of(call)), self._sampled[call]
@@ -286,7 +290,7 @@ class CallLedger:
     def _count(self, name: CallName, headers: list[Header]) -> None:
         headers.sort(key=_duration_of)
         durations = list(map(_duration_of, headers))
-        self._totals.add(self._definitions[name[0]], durations)
+        self._totals.add(self._definitions[name[0]], durations, map(_status_of, headers))
         self._budget.durations[self._definitions[name[0]]] += durations
         # A nested call has the labels of this one too, and adds its own wall time.
         own_ns = sum(durations) - sum(map(_nested_of, headers))

@@ -23,9 +23,10 @@ FUNCTION = 3
 DEFINITION = 4  #: reference: id; payload: the value, in marshal's format
 SITE = 5  #: a stack that issues queries or awaits a greenlet; reference: id
 #: A call has ended. value: duration; count: as METER; reference: the duration of nested calls; payload: its failure;
-#: detail: the call was inherited through a fork
+#: detail: the call was inherited through a fork; labels: its status
 CALL = 6
-QUERY = 7  #: value: duration; count: the statement's definition; reference: the awaiting site and the issuing site
+#: value: duration; count: the definitions of the outcome and the statement; reference: the awaiting and issuing sites
+QUERY = 7
 METER = 8  #: count: CPU time that the thread used while its meter ran for the call
 INTERVAL = 9  #: value: the monotonic time at which one interval ends and the next begins
 THREAD_NAME = 10

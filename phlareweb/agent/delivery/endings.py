@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.call_profiles import split_reason
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.schemas import STREAM_KIND, SampleKey
@@ -86,7 +87,7 @@ def death_samples(ending: Ending, running: Sequence[RunningCall], last: LastStac
 def likely_cause(ending: Ending, running: Sequence[RunningCall], last: LastStacks) -> SampleKey:
     """Return the stack that best explains a death, with the labels of its call."""
     if ending.exception:
-        return ending.exception, ()
+        return split_reason(ending.exception)[0], ()
     if last.crashed is not None:
         return last.crashed
     if running:

@@ -20,7 +20,7 @@ from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
 from phlareweb.agent.errors import is_own_frame
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
-from phlareweb.agent.queries import Operation, awaiting, operation_samples
+from phlareweb.agent.queries import Operation, awaiting, operation_samples, outcome_samples
 from phlareweb.agent.schemas import SamplesBySchema
 from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
 from phlareweb.agent.stacks import cut, stack_of
@@ -72,6 +72,7 @@ class PythonCall:
 
     def __init__(self, pairs: LabelPairs, counter: CallCounter) -> None:
         self.state: Any = None
+        self.status = 0
         self.failure: Stack = ()
         self._counter, self._has_exception = counter, False
         self._parent = parent = running_call()
@@ -134,8 +135,8 @@ class CallCounter:
         """A thread calls ``on_switch`` after it has entered or left a call."""
         self.on_switch, self.is_counting = on_switch, is_counting
         # `append` and `popleft` are atomic, so threads need no lock.
-        self._calls: deque[tuple[LabelPairs, int, Stack]] = deque()
-        self._queries: deque[tuple[Operation, Stack, WorkLabels, int]] = deque()
+        self._calls: deque[tuple[LabelPairs, int, Stack, int]] = deque()
+        self._queries: deque[tuple[Operation, Stack, WorkLabels, int, str | None]] = deque()
         self.running: dict[CallRecord, object] = {}
         self._names: set[LabelPairs] = set()
         #: The keys are made of addresses. The references to the code objects keep those from being reused.
@@ -147,7 +148,7 @@ class CallCounter:
             return
         if call.pairs in self._names or len(self._names) < MAX_CALL_LABEL_SETS:
             self._names.add(call.pairs)
-            self._calls.append((call.pairs, duration_ns, call.failure))
+            self._calls.append((call.pairs, duration_ns, call.failure, call.status))
         else:
             call.record.pairs = ()
             report_once(f"more than {MAX_CALL_LABEL_SETS} routes and tasks: calls with further names are not counted")
@@ -160,26 +161,33 @@ class CallCounter:
         """See :attr:`Recorder.call_site`."""
         return self.cached_stack(sys._getframe(1).f_back) if self.is_counting else None
 
-    def count_query(self, start_ns: int, operation: Operation = None, suspended: FrameType | None = None, /) -> None:
+    def count_query(
+        self,
+        start_ns: int,
+        operation: Operation = None,
+        suspended: FrameType | None = None,
+        outcome: str | None = None,
+        /,
+    ) -> None:
         """See :attr:`Recorder.count_query`."""
         if not self.is_counting:
             return
         duration_ns, stack = now_ns() - start_ns, self.cached_stack(sys._getframe(1).f_back)
         if isinstance(callers := self.cached_stack(suspended) if suspended else awaiting.get(), tuple):
             stack = cut(stack + callers)
-        self._queries.append((operation, stack, work_labels(copy_context()), duration_ns))
+        self._queries.append((operation, stack, work_labels(copy_context()), duration_ns, outcome))
 
     def take(self, is_last: bool) -> SamplesBySchema:
         """Return the calls and queries since this method was last called."""
         totals = CallTotals()
         for _ in range(len(self._calls)):
-            pairs, duration_ns, failure = self._calls.popleft()
-            totals.add(pairs, [duration_ns])
+            pairs, duration_ns, failure, status = self._calls.popleft()
+            totals.add(pairs, [duration_ns], [status])
             if failure:
-                totals.add_failure(pairs, duration_ns, failure)
+                totals.add_failure(pairs, duration_ns, failure, status)
         profiles = totals.take()
         for _ in range(len(self._queries)):
-            operation, stack, labels, duration_ns = query = self._queries.popleft()
+            operation, stack, labels, duration_ns, outcome = query = self._queries.popleft()
             call = labels.call
             if call and not (is_last or call.has_ended) and now_ns() - call.start_ns < _NAMING_NS:
                 self._queries.append(query)
@@ -189,6 +197,9 @@ class CallCounter:
                 add_samples(
                     profiles.setdefault(schema, {}), {(stack, pairs): values for stack, values in samples.items()}
                 )
+                if outcome:
+                    outcomes = profiles.setdefault(schemas.DESTINATION_OUTCOMES, {})
+                    add_samples(outcomes, outcome_samples(outcome, operation, pairs, 1))
         return profiles
 
     def cached_stack(self, innermost: FrameType | None) -> Stack:

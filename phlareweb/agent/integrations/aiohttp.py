@@ -42,9 +42,9 @@ def _hook_protocol(profiler: ProcessProfiler, module: Any) -> None:
 
     def note_status(handler: Any, _request: Any, response: Any) -> None:
         status = getattr(response, "status", 500)  # a handler may return something that is not a response
-        is_error = isinstance(status, int) and status >= 500 and not _is_caused_by_client(handler, sys.exception())
-        if is_error and (running := running_request()):
-            running.fail_with_status(status)
+        is_sent = isinstance(status, int) and (status < 500 or not _is_caused_by_client(handler, sys.exception()))
+        if is_sent and (running := running_request()):
+            running.set_status(status)
 
     wrap(module.RequestHandler, "_handle_request", around=new_request, is_async=True)
     wrap(module.RequestHandler, "finish_response", before=note_status)

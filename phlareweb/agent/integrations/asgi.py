@@ -99,8 +99,7 @@ class _AsgiRequest(RunningRequest):
         if not (is_body := message.get("type") in _BODY_MESSAGES):
             self.has_status = True
             if isinstance(status := message.get("status"), int):
-                if status >= 500:
-                    self.fail_with_status(status)
+                self.set_status(status)
                 if is_event_stream(message.get("headers"), _EVENT_STREAM_TYPES):
                     self.mark_as_stream()
             elif message.get("code") == _INTERNAL_ERROR:

@@ -9,7 +9,16 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from phlareweb.agent.integrations.destinations import Destinations, host_name, proxied_name, redis_name
+from phlareweb.agent.integrations.destinations import (
+    ERROR,
+    UNNAMED_HOST,
+    Destinations,
+    host_name,
+    outcome_at,
+    proxied_name,
+    redis_name,
+    status_of_error,
+)
 from phlareweb.agent.integrations.operations import Classifier, Outcome, Timing, current_timing, timed
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.weak import WeakIdentityMap
@@ -18,10 +27,6 @@ from phlareweb.agent.wrapping import wrap
 _DEFAULT_PORTS = {b"http": 80, b"https": 443, b"ws": 80, b"wss": 443}
 #: The subjects of clients whose methods call each other on different objects.
 _AIOHTTP, _REDIS = "aiohttp", "redis"
-
-
-def _has_failed(response: Any, error: BaseException | None) -> bool:
-    return error is not None or (isinstance(status := getattr(response, "status", None), int) and status >= 500)
 
 
 def _name_of_connection(connection: Any) -> str:
@@ -33,7 +38,7 @@ def _name_of_connection(connection: Any) -> str:
 
 def _exchange(destinations: Destinations, timing: Timing, response: Any, error: BaseException | None) -> Outcome:
     body = getattr(response, "_original_response", response)
-    return destinations.call(timing.detail, _has_failed(response, error), body)
+    return destinations.exchange(timing, timing.detail, response, error, body)
 
 
 def _hook_http_client(profiler: ProcessProfiler, destinations: Destinations, module: Any) -> None:
@@ -50,9 +55,9 @@ def _hook_http_client(profiler: ProcessProfiler, destinations: Destinations, mod
 
     def classify_read(timing: Timing, _data: Any, error: BaseException | None) -> Outcome:
         # A read with a size does not raise if the connection ends before the Content-Length.
-        return destinations.wait(
-            timing, error is not None or (timing.subject.fp is None and bool(timing.subject.length))
-        )
+        if error is None and timing.subject.fp is None and timing.subject.length:
+            return destinations.wait(timing, True, ERROR)
+        return destinations.read(timing, None, error)
 
     def read(response: Any) -> Timing | None:
         is_open = destinations.is_response(response) and response.fp is not None
@@ -92,7 +97,7 @@ def _hook_httpcore(profiler: ProcessProfiler, destinations: Destinations, httpco
     """
 
     def classify(timing: Timing, response: Any, error: BaseException | None) -> Outcome:
-        return destinations.call(timing.detail, _has_failed(response, error), timing.subject)
+        return destinations.exchange(timing, timing.detail, response, error, timing.subject)
 
     def exchange(_pool: Any, request: Any) -> Timing | None:
         url = request.url
@@ -122,7 +127,7 @@ def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp
     def classify(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
         response = timing.detail
         name = host_name(response.url.raw_host, response.url.port)
-        return destinations.call(name, _has_failed(response, error), response._protocol)
+        return destinations.exchange(timing, name, response, error, response._protocol)
 
     def read(body: Any) -> Timing | None:
         return timed(profiler, body._protocol, destinations.read) if destinations.is_response(body._protocol) else None
@@ -131,7 +136,7 @@ def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp
         """No read has waited if the connection ended before the program began to read."""
         if not isinstance(getattr(response.content, "_exception", None), aiohttp.ClientPayloadError):
             return None
-        return timed(profiler, response.content._protocol, lambda timing, *_: destinations.wait(timing, True))
+        return timed(profiler, response.content._protocol, lambda timing, *_: destinations.wait(timing, True, ERROR))
 
     wrap(aiohttp.BaseConnector, "connect", around=connect, is_async=True)
     wrap(aiohttp.ClientResponse, "start", around=lambda self: timed(profiler, _AIOHTTP, classify, self), is_async=True)
@@ -139,21 +144,35 @@ def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp
     wrap(aiohttp.StreamReader, "_wait", around=read)
 
 
+def _redis_address(client: Any) -> str:
+    """Return the address that a client was configured with. That of a cluster is its first node's."""
+    fields = getattr(client, "__dict__", {})  # a subclass may turn unknown attributes into commands
+    if type(options := getattr(fields.get("connection_pool"), "connection_kwargs", None)) is dict:
+        port = options.get("port", 6379)
+        return host_name(options.get("host"), int(port) if type(port) is str and port.isdecimal() else port)
+    for node in tuple(getattr(fields.get("nodes_manager"), "startup_nodes", {}).values()):
+        return host_name(node.host, node.port)
+    return UNNAMED_HOST
+
+
 def _hook_redis(
     is_async: bool, is_cluster: bool, profiler: ProcessProfiler, destinations: Destinations, module: Any
 ) -> None:
     def classify_command(timing: Timing, _reply: Any, error: BaseException | None) -> Outcome:
-        return destinations.call(redis_name(timing.detail, error is not None), error is not None)
+        client, name = timing.detail
+        timing.outcome = outcome_at("redis", _redis_address(client), status_of_error(error))
+        return destinations.call(redis_name(name, error is not None), error is not None)
 
-    def classify_pipeline(_timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
+    def classify_pipeline(timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
+        timing.outcome = outcome_at("redis", _redis_address(timing.detail), status_of_error(error))
         return replies != [] and destinations.call("redis PIPELINE", error is not None)
 
-    def command(_client: Any, name: Any) -> Timing | None:
-        return timed(profiler, _REDIS, classify_command, name)
+    def command(client: Any, name: Any) -> Timing | None:
+        return timed(profiler, _REDIS, classify_command, (client, name))
 
     client, pipeline = (module.RedisCluster, module.ClusterPipeline) if is_cluster else (module.Redis, module.Pipeline)
     wrap(client, "execute_command", around=command, is_async=is_async)
-    wrap(pipeline, "execute", around=lambda: timed(profiler, _REDIS, classify_pipeline), is_async=is_async)
+    wrap(pipeline, "execute", around=lambda self: timed(profiler, _REDIS, classify_pipeline, self), is_async=is_async)
     if not is_cluster:
         wrap(pipeline, "immediate_execute_command", around=command, is_async=is_async)  # between WATCH and MULTI
 

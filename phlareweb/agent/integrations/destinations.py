@@ -5,16 +5,22 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
+from phlareweb.agent.delivery.call_profiles import status_name
 from phlareweb.agent.integrations.operations import Outcome, Timing
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.queries import OUTGOING, Operation
+from phlareweb.agent.reasons import reason_of
+from phlareweb.agent.schemas import OK
 from phlareweb.agent.weak import WeakIdentityMap
 
 #: Per process.
 MAX_DESTINATIONS = 200
+MAX_OUTCOMES = 2000
 OTHER_DESTINATIONS = "[other destinations]"
 #: Stands for a socket's path, and for text that is not a host name, such as ``user:password@host``.
 UNNAMED_HOST = "[unnamed host]"
+#: The status of an error without a reason.
+ERROR = "error"
 #: A shorter read of a response has found its data in a buffer. A loop over lines makes too many of those to record.
 _MIN_READ_NS = 50_000
 
@@ -24,6 +30,9 @@ _ABSOLUTE_URL = (
     r"(?i)(?P<scheme>https?)://(?:[^/?#]*@)?(?P<host>\[[^]]*\]|[^:/?#]*)(?::(?P<port>[0-9]{1,5}))?(?:[/?#]|\Z)"
 )
 _COMMAND = r"[A-Za-z][A-Za-z._]{0,31}"
+
+_addresses = BoundedNames(MAX_DESTINATIONS, "destinations of outgoing calls", OTHER_DESTINATIONS)
+_outcomes = BoundedNames(MAX_OUTCOMES, "pairs of a destination and a status")
 
 
 def _text(value: object) -> str:
@@ -66,25 +75,47 @@ def redis_name(command: object, has_failed: bool) -> str:
     return f"redis {word.upper()}" if is_command else "redis"
 
 
+def status_of_error(error: BaseException | None) -> str:
+    """Return the status of an attempt that has no status of its protocol. A timeout of asyncio cancels it."""
+    if error is None:
+        return OK
+    return reason_of(error) or (ERROR if isinstance(error, Exception) else "cancelled")
+
+
+def outcome_at(system: str, address: str, status: str) -> str:
+    """Return the frame of an attempt in ``DESTINATION_OUTCOMES``."""
+    return _outcomes[f"{system} {_addresses[address]}: {status}"]
+
+
 class Destinations:
     """Turns the steps of outgoing calls into operations. A call counts once, and fails at most once."""
 
     def __init__(self) -> None:
         self._names = BoundedNames(MAX_DESTINATIONS, "destinations of outgoing calls", OTHER_DESTINATIONS)
-        #: The destination of each response that may still be read, and whether its call has failed.
-        self._responses: WeakIdentityMap[tuple[str, bool]] = WeakIdentityMap()
+        #: For each response that may still be read: its destination, and whether its call has failed, and has a status
+        #: of an error.
+        self._responses: WeakIdentityMap[tuple[str, bool, bool]] = WeakIdentityMap()
 
-    def call(self, name: str, has_failed: bool, response: object = None) -> Operation:
+    def call(self, name: str, has_failed: bool, response: object = None, is_rejected: bool = False) -> Operation:
         """Count a call. ``response`` is the object that later steps belong to."""
         name = self._names[name]
         if response is not None:
-            self._responses.set(response, (name, has_failed))
+            self._responses.set(response, (name, has_failed, has_failed or is_rejected))
         return OUTGOING, name, 1, int(has_failed)
 
+    def exchange(
+        self, timing: Timing, name: str, response: object, error: BaseException | None, body: object = None
+    ) -> Operation:
+        """Count an HTTP request. ``body`` is the object that later steps belong to."""
+        if error is not None or not isinstance(status := getattr(response, "status", None), int):
+            status = 0
+        timing.outcome = outcome_at("http", name, status_name(status) or status_of_error(error))
+        return self.call(name, error is not None or status >= 500, body, status >= 400)
+
     def preparation(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
-        """Classify a step before :meth:`call`, whose detail is the name. If it fails, the call ends there."""
+        """Classify a step before :meth:`exchange`, whose detail is the name. If it fails, the call ends there."""
         if error is not None:
-            return self.call(timing.detail, True)
+            return self.exchange(timing, timing.detail, None, error)
         return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[timing.detail], 0, 0)
 
     def is_response(self, response: object) -> bool:
@@ -93,13 +124,14 @@ class Destinations:
 
     def read(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
         """Classify a step after :meth:`call`, whose subject is the response."""
-        return self.wait(timing, error is not None)
+        return self.wait(timing, error is not None, status_of_error(error))
 
-    def wait(self, timing: Timing, has_failed: bool) -> Outcome:
+    def wait(self, timing: Timing, has_failed: bool, status: str, system: str = "http") -> Outcome:
         """Like :meth:`read`, for a step that can fail without an exception."""
-        if not (has_failed or timing.duration_ns >= _MIN_READ_NS) or not (known := self._responses.get(timing.subject)):
+        if (status == OK and timing.duration_ns < _MIN_READ_NS) or not (known := self._responses.get(timing.subject)):
             return False
-        name, had_failed = known
-        if has_failed:
-            self._responses.set(timing.subject, (name, True))
+        name, had_failed, had_error = known
+        if status != OK:
+            self._responses.set(timing.subject, (name, had_failed or has_failed, True))
+            timing.outcome = None if had_error else outcome_at(system, name, f"then {status}")
         return OUTGOING, name, 0, int(has_failed and not had_failed)

@@ -54,8 +54,7 @@ class _DirectRequest(RunningRequest):
 
     def leave(self, result: Any, error: BaseException | None) -> None:
         """End the request, or leave that to its stream."""
-        if (status := getattr(result, "status_code", 500)) >= 500:
-            self.fail_with_status(status)
+        self.set_status(getattr(result, "status_code", 500))
         is_stream = getattr(result, "streaming", False) and getattr(result, "file_to_stream", None) is None
         self.has_status = True
         if is_stream and is_event_stream(list(result.items())):

@@ -9,6 +9,7 @@ from typing import Any
 
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.import_hooks import report_unsupported
+from phlareweb.agent.integrations.connections import query_outcome
 from phlareweb.agent.integrations.operations import Classifier, Outcome, Timing, current_timing, timed
 from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
@@ -30,10 +31,13 @@ _ASYNCPG_METHODS = ("execute", "executemany", "fetch", "fetchmany", "fetchrow", 
 
 
 def query_classifier(statements: StatementCache | None) -> Classifier:
-    """Return the classifier of timings whose detail is a query and its dialect."""
+    """Return the classifier of timings whose detail is a query, its dialect and the driver's cursor."""
 
     def classify(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
-        return None if statements is None else statements.get(timing.detail[0], timing.detail[1], error is not None)
+        query, dialect, cursor = timing.detail
+        if dialect != "sqlite":
+            timing.outcome = query_outcome(cursor, error)
+        return None if statements is None else statements.get(query, dialect, error is not None)
 
     return classify
 
@@ -53,8 +57,8 @@ def _query_hook(
 ) -> Callable[[Any, Any], Timing | None]:
     classify = query_classifier(statements)
 
-    def execute(_cursor: Any, query: Any) -> Timing | None:
-        timing = timed(profiler, QUERY, classify, (query, dialect))
+    def execute(cursor: Any, query: Any) -> Timing | None:
+        timing = timed(profiler, QUERY, classify, (query, dialect, cursor))
         return None if timing is None or _is_housekeeping() else timing
 
     return execute
@@ -94,12 +98,12 @@ def _hook_compiled_type(
 ) -> None:
     """Let the C extension time the methods of an immutable type, if the profiler uses that extension."""
 
-    def observe(query: object, duration_ns: int, weight: int, has_failed: bool) -> None:
+    def observe(cursor: object, query: object, duration_ns: int, weight: int, error: BaseException | None) -> None:
         if not _is_housekeeping():
-            statement = None if statements is None else statements.get(query, dialect, has_failed)
-            profiler.count_query(
-                now_ns() - weight * duration_ns, (SQL, statement, weight, 0) if weight > 1 else statement
-            )
+            statement = None if statements is None else statements.get(query, dialect, error is not None)
+            operation = (SQL, statement, weight, 0) if weight > 1 else statement
+            outcome = None if dialect == "sqlite" else query_outcome(cursor, error)
+            profiler.count_query(now_ns() - weight * duration_ns, operation, None, outcome)
 
     def hook() -> None:
         native = sys.modules.get("phlareweb.agent._native")

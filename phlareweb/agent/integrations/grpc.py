@@ -7,41 +7,41 @@ from functools import partial
 from typing import Any
 
 from phlareweb.agent.calls import Call, running_call, unix_seconds
+from phlareweb.agent.delivery.call_profiles import status_name
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.schemas import GRPC_STATUSES
 from phlareweb.agent.scopes import scoped
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: The status codes that correspond to HTTP's 5xx.
-_SERVER_ERRORS = {
-    2: "UNKNOWN",
-    4: "DEADLINE_EXCEEDED",
-    12: "UNIMPLEMENTED",
-    13: "INTERNAL",
-    14: "UNAVAILABLE",
-    15: "DATA_LOSS",
-}
+_SERVER_ERRORS = frozenset(
+    map(GRPC_STATUSES.index, ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"))
+)
 _HANDLER_KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 _MISSED_DEADLINE = "gRPC DEADLINE_EXCEEDED"
 _MAX_TRANSIT_SECONDS = 0.25
 
 
-def _number_of(code: Any) -> Any:
-    return code.value[0] if type(getattr(code, "value", None)) is tuple else code
+def status_number(code: Any) -> int:
+    """Return the number of a ``StatusCode``, or a valid number itself. Anything else gives 0."""
+    number = code.value[0] if type(getattr(code, "value", None)) is tuple else code
+    return int(number) if isinstance(number, int) and 0 <= number < len(GRPC_STATUSES) else 0
 
 
 def is_server_error(code: Any) -> bool:
     """Return whether a status, as a ``StatusCode`` or a number, corresponds to 5xx."""
-    return isinstance(number := _number_of(code), int) and number in _SERVER_ERRORS
+    return status_number(code) in _SERVER_ERRORS
 
 
 def _record_outcome(call: Call, code: Any, error: BaseException | None) -> None:
     """``code`` is the status that the handler set, if any. It takes precedence, because ``abort`` always raises."""
+    call.status = status_number(code)
     if is_server_error(code):
-        call.fail(f"gRPC {_SERVER_ERRORS[_number_of(code)]}")
-    elif not _number_of(code) and isinstance(error, Exception):
+        call.fail(status_name(call.status))
+    elif not call.status and isinstance(error, Exception):
         call.fail(error)
 
 

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from phlareweb.agent.integrations.destinations import UNNAMED_HOST, Destinations, grpc_name
-from phlareweb.agent.integrations.grpc import is_server_error
+from phlareweb.agent.delivery.call_profiles import status_name
+from phlareweb.agent.integrations.destinations import UNNAMED_HOST, Destinations, grpc_name, outcome_at
+from phlareweb.agent.integrations.grpc import is_server_error, status_number
 from phlareweb.agent.integrations.operations import Outcome, Timing, timed
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.schemas import OK
 from phlareweb.agent.weak import WeakIdentityMap
 from phlareweb.agent.wrapping import wrap
 
@@ -20,22 +22,27 @@ _MANY_RESPONSES = ("_UnaryStreamMultiCallable", "_SingleThreadedUnaryStreamMulti
 _STATUS_METHODS = ("code", "details", "initial_metadata", "trailing_metadata")
 
 
-def _has_failed(error: BaseException | None) -> bool:
-    if callable(code := getattr(error, "code", None)):
-        return is_server_error(code())
-    return type(error).__name__ in ("CancelledError", "FutureCancelledError")
+def _ending(code: Any, error: BaseException | None) -> tuple[bool, str]:
+    """Return whether a call has failed, and its status. ``code`` is None if only the exception can tell."""
+    if callable(code_of := getattr(error, "code", None)):
+        code = code_of()
+    elif type(error).__name__ in ("CancelledError", "FutureCancelledError"):
+        return True, "cancelled"
+    return is_server_error(code), status_name(status_number(code)) or OK
 
 
 def _hook_channel(profiler: ProcessProfiler, destinations: Destinations, module: Any) -> None:
     def classify_start(timing: Timing, result: Any, error: BaseException | None) -> Outcome:
         handle = result if isinstance(result, module._Rendezvous) else None
-        return destinations.call(grpc_name(timing.subject._target), _has_failed(error), handle)
+        name, (has_failed, status) = grpc_name(timing.subject._target), _ending(None, error)
+        timing.outcome = outcome_at("grpc", name, status)
+        return destinations.call(name, has_failed, handle)
 
     def start(method: Any) -> Timing | None:
         return timed(profiler, method, classify_start)
 
     def classify_wait(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
-        return destinations.wait(timing, is_server_error(timing.subject._state.code) or _has_failed(error))
+        return destinations.wait(timing, *_ending(timing.subject._state.code, error), "grpc")
 
     def wait(handle: Any) -> Timing | None:
         return timed(profiler, handle, classify_wait)
@@ -60,6 +67,7 @@ def _hook_asyncio_channel(profiler: ProcessProfiler, destinations: Destinations,
         names.set(channel._channel, grpc_name(target), owner=channel)
 
     def classify_start(timing: Timing, _result: None, error: BaseException | None) -> Outcome:
+        timing.outcome = outcome_at("grpc", timing.detail, OK)
         return error is None and destinations.call(timing.detail, False, timing.subject)
 
     def start(call: Any, *, channel: Any) -> Timing | None:
@@ -67,7 +75,7 @@ def _hook_asyncio_channel(profiler: ProcessProfiler, destinations: Destinations,
 
     def classify_wait(timing: Timing, result: Any, error: BaseException | None) -> Outcome:
         is_status = type(result).__name__ == "StatusCode"
-        return destinations.wait(timing, is_server_error(result) if is_status else _has_failed(error))
+        return destinations.wait(timing, *_ending(result if is_status else None, error), "grpc")
 
     def wait(call: Any) -> Timing | None:
         return timed(profiler, call, classify_wait)

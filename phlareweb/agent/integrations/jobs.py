@@ -1,4 +1,4 @@
-"""Measures the tasks of Celery, RQ and Dramatiq."""
+"""Measures the tasks of Celery, RQ and Dramatiq, and counts those that a program sends."""
 
 from __future__ import annotations
 
@@ -8,27 +8,38 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from phlareweb.agent.calls import running_call, unix_seconds
+from phlareweb.agent.calls import now_ns, running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.integrations.call_scopes import CallScope
+from phlareweb.agent.integrations.destinations import host_name, outcome_at, status_of_error
 from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.queries import ONLY_OUTCOME, TASK_SENT
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: Names of queues and routing keys may contain ids, which must not use up the label sets of tasks.
 MAX_QUEUES = 100
+MAX_SENT_NAMES = 1000
 #: With RabbitMQ's quorum queues, Celery puts the 28 bits of a delay before the routing key, at each retry.
 _DELAY_PREFIX = r"\A(?:(?:[01]\.){28})+"
 #: The header of a Celery message, or the option of a Dramatiq message, with the Unix time from which it waits.
 _QUEUED_AT = "phlare_queued_at"
 
 _queues = BoundedNames(MAX_QUEUES, "queues")
+_sent_names = BoundedNames(MAX_SENT_NAMES, "pairs of a task and the queue that it is sent to")
 
 
 def _task_labels(task: object, queue: object) -> LabelPairs:
     return ("task", str(task)), ("queue", _queues[str(queue)])
+
+
+def _count_sent(profiler: ProcessProfiler, task: object, queue: object, is_delayed: bool = False) -> None:
+    """Count a task under the names that its worker will report."""
+    name = " to ".join(value for _, value in _task_labels(task, queue))
+    if profiler.config.outgoing:
+        profiler.count_query(now_ns(), (TASK_SENT, _sent_names[name], 1, int(is_delayed)))
 
 
 def job_labels(function: Any) -> LabelPairs:
@@ -100,6 +111,12 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
         if type(headers) is dict and profiler.is_enabled and profiler.config.queue_time:
             headers[_QUEUED_AT] = unix_seconds()
 
+    def on_published(
+        sender: Any = None, headers: Any = None, body: Any = None, routing_key: Any = None, **_keywords: Any
+    ) -> None:
+        is_delayed = any(type(fields) is dict and fields.get("eta") for fields in (headers, body))  # protocols 2 and 1
+        _count_sent(profiler, sender, re.sub(_DELAY_PREFIX, "", str(routing_key or "")), is_delayed)
+
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
 
@@ -138,6 +155,7 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
 
     receivers: dict[str, Callable[..., None]] = {
         "before_task_publish": on_publish,
+        "after_task_publish": on_published,
         "worker_process_init": on_worker_start,
         "task_prerun": on_task_start,
         "task_failure": on_failure,
@@ -147,6 +165,34 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
     for name, receiver in receivers.items():
         getattr(signals, name).connect(receiver, weak=False)
     wrap(signals.Signal, "send", after=raise_interruption)
+
+
+class _Publication(Scope):
+    """Counts Celery's attempts to send a task over AMQP. With Redis and SQS, their clients' hooks do that."""
+
+    def __init__(self, profiler: ProcessProfiler, application: Any) -> None:
+        self._profiler, self._application = profiler, application
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        pool = getattr(vars(self._application).get("amqp"), "_producer_pool", None)
+        if pool is not None and (broker := pool.connections.connection).transport_cls in ("amqp", "amqps", "pyamqp"):
+            address = host_name(broker.hostname, broker.port or broker.transport.default_port)
+            self._profiler.count_query(
+                now_ns(), ONLY_OUTCOME, None, outcome_at("amqp", address, status_of_error(error))
+            )
+
+
+def _hook_celery_application(profiler: ProcessProfiler, module: Any) -> None:
+    if profiler.config.outgoing:
+        wrap(module.Celery, "send_task", around=lambda application: _Publication(profiler, application))
+
+
+def _hook_rq_queue(profiler: ProcessProfiler, module: Any) -> None:
+    def count(_result: Any, queue: Any, job: Any) -> None:
+        # `func_name` would unpickle a job that was loaded, such as one whose dependency has finished.
+        _count_sent(profiler, job._func_name if type(job._func_name) is str else "", queue.name)
+
+    wrap(module.Queue, "_enqueue_job" if hasattr(module.Queue, "_enqueue_job") else "enqueue_job", after=count)
 
 
 def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
@@ -176,6 +222,10 @@ def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
         if signal == "enqueue" and is_worker and profiler.config.queue_time:
             message.options[_QUEUED_AT] = max(unix_seconds(), message.options.get("eta", 0) / 1000)
 
+    def count_message(_broker: Any, signal: str, message: Any, delay: Any) -> None:
+        if signal == "enqueue" and delay is None:  # a worker enqueues a delayed message again when it is due
+            _count_sent(profiler, message.actor_name, message.queue_name)
+
     def fail(_message: Any, exception: BaseException) -> None:
         if not isinstance(exception, control_flow) and (call := running_call()):
             call.fail(exception)
@@ -183,6 +233,13 @@ def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
     wrap(thread, "process_message", around=new_job)
     wrap(dramatiq.MessageProxy, "stuff_exception", before=fail)
     wrap(dramatiq.Broker, "emit_before", before=stamp_message)
+    wrap(dramatiq.Broker, "emit_after", before=count_message)
 
 
-HOOKS = {"celery.signals": _hook_celery, "dramatiq": _hook_dramatiq, "rq.job": _hook_rq}
+HOOKS = {
+    "celery.app.base": _hook_celery_application,
+    "celery.signals": _hook_celery,
+    "dramatiq": _hook_dramatiq,
+    "rq.job": _hook_rq,
+    "rq.queue": _hook_rq_queue,
+}

@@ -21,7 +21,17 @@ Classifier = Callable[["Timing", Any, BaseException | None], Outcome]
 class Timing(Scope):
     """One call of a timed method. Operations that run inside it, such as those that feed an upload, are subtracted."""
 
-    __slots__ = ("_outer", "_start_ns", "classify", "detail", "duration_ns", "profiler", "subject", "suspended")
+    __slots__ = (
+        "_outer",
+        "_start_ns",
+        "classify",
+        "detail",
+        "duration_ns",
+        "outcome",
+        "profiler",
+        "subject",
+        "suspended",
+    )
 
     profiler: ProcessProfiler
     #: What the method works on, such as a connection. None once it has ended. ``native/drivers.c`` reads it.
@@ -29,6 +39,7 @@ class Timing(Scope):
     classify: Classifier
     detail: Any  #: free for the classifier
     suspended: FrameType | None  #: see ``QueryCounter``
+    outcome: str | None  #: likewise; the classifier sets it
     duration_ns: int
     _outer: Timing | None
 
@@ -41,7 +52,7 @@ class Timing(Scope):
         if duration_ns < 0:  # concurrent tasks ran inside it
             duration_ns = 0
         if (operation := self.classify(self, result, error)) is not False:
-            self.profiler.count_query(now_ns() - duration_ns, operation, self.suspended)
+            self.profiler.count_query(now_ns() - duration_ns, operation, self.suspended, self.outcome)
         if self._outer is None:  # an ended timing stays in the context, where it has the same effect as none
             self.subject = self.detail = self.suspended = None
         else:
@@ -74,4 +85,5 @@ def timed(profiler: ProcessProfiler, subject: object, classify: Classifier, deta
     timing = Timing()  # an `__init__` would double the cost of this function
     timing.profiler, timing.subject, timing.classify = profiler, subject, classify
     timing.detail, timing.suspended, timing._outer = detail, None, outer
+    timing.outcome = None
     return timing

@@ -18,7 +18,7 @@ def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, m
     classify = query_classifier(statements)
 
     def execute(cursor: Any, sql: Any) -> Timing | None:
-        return timed(profiler, QUERY, classify, None if statements is None else (sql, cursor.db.vendor))
+        return timed(profiler, QUERY, classify, (sql, cursor.db.vendor, cursor.cursor))
 
     wrap(module.CursorWrapper, "_execute_with_wrappers", around=execute)
 
@@ -41,8 +41,9 @@ def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | Non
         timing.suspended = getattr(sys.modules["greenlet"].getcurrent().parent, "gr_frame", None)
         return classify(timing, result, error)
 
-    def execute(dialect: Any, _cursor: Any, statement: Any) -> Timing | None:
-        return timed(profiler, QUERY, classify_async if dialect.is_async else classify, (statement, dialect.name))
+    def execute(dialect: Any, cursor: Any, statement: Any) -> Timing | None:
+        detail = statement, dialect.name, cursor
+        return timed(profiler, QUERY, classify_async if dialect.is_async else classify, detail)
 
     def hook_dialects(dialect_class: Any) -> None:
         if not is_hooked.get(dialect_class):

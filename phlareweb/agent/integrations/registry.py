@@ -9,6 +9,7 @@ from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.integrations import (
     aiohttp,
     clients,
+    connections,
     django,
     drivers,
     executors,
@@ -46,6 +47,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
     for integration in (orms, drivers):
         register(integration.HOOKS, statements)
     if config.outgoing:
+        register(connections.HOOKS)
         destinations = Destinations()
         for integration in (clients, grpc_clients):
             register(integration.HOOKS, destinations)

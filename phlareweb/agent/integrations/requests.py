@@ -117,6 +117,13 @@ class RunningRequest(CallScope):
         if not _is_disconnect(error := sole_error(error)):
             self.call.fail(error)
 
+    def set_status(self, status: int) -> None:
+        """Record the status of the response."""
+        if 100 <= status < 600:
+            self.call.status = status
+        if status >= 500:
+            self.fail_with_status(status)
+
     def fail_with_status(self, status: object) -> None:
         """Record a 5xx response. Many frameworks send it while they handle the exception that caused it."""
         error = sys.exception() if self.handled_error is None else self.handled_error

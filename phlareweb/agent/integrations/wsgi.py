@@ -12,6 +12,8 @@ from phlareweb.agent.integrations.requests import INVALID_RESPONSE, RunningReque
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.wrapping import Scope, wrapper
 
+_STATUSES = {str(status): status for status in range(100, 600)}
+
 
 def wsgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap the ``__call__`` method of a WSGI application."""
@@ -50,8 +52,10 @@ class _WsgiRequest(RunningRequest):
 
     def start_response(self, status: Any, *arguments: Any, **keywords: Any) -> Any:
         self.has_status = True
-        if isinstance(status, str) and status >= "5":
-            self.fail_with_status(status[:3])
+        if isinstance(status, str):
+            self.call.status = _STATUSES.get(status[:3], 0)
+            if status >= "5":
+                self.fail_with_status(status[:3])
         if not self.is_buffered and arguments and is_event_stream(arguments[0]):
             self.mark_as_stream()
         return self.server_start_response(status, *arguments, **keywords)

@@ -23,6 +23,7 @@ struct call {
     int64_t start_ns, nested_ns;
     pid_t process_id; /* a fork does not count its parent's calls */
     uint32_t slot;    /* its index in the header plus 1; 0 if it has none */
+    int status;
     char has_ended, has_exception;
 };
 
@@ -204,6 +205,7 @@ static void log_call(struct call *call, struct thread *thread, int64_t duration_
                                     failure ? (size_t)PyBytes_Size(failure) : 0);
     if (!event) return;
     event->call = identity;
+    event->labels = (uint32_t)call->status;
     event->value = duration_ns;
     event->count = cpu_ns;
     event->reference = (uint64_t)Py_MIN(call->nested_ns, duration_ns);
@@ -281,6 +283,7 @@ static PyMemberDef members[] = {
     MEMBER(pairs, T_OBJECT, READONLY),
     MEMBER(outer_pairs, T_OBJECT, READONLY),
     MEMBER(has_ended, T_BOOL, READONLY),
+    MEMBER(status, T_INT, 0),
     MEMBER(state, T_OBJECT_EX, 0), /* the only type for which the interpreter has a fast path */
     {0},
 };

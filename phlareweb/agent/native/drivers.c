@@ -52,8 +52,9 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
     /* The handler of a timeout would otherwise run in the observer, and the slow query would not be counted. */
     if (result && PyErr_CheckSignals() < 0) Py_CLEAR(result);
     PyErr_Fetch(&type, &error, &traceback);
-    PyObject *none = PyObject_CallFunction(hook->observer, "OLiO", first_argument(hook->flags, a, b), duration_ns,
-                                           weight, result ? Py_False : Py_True);
+    if (type) PyErr_NormalizeException(&type, &error, &traceback);
+    PyObject *none = PyObject_CallFunction(hook->observer, "OOLiO", cursor, first_argument(hook->flags, a, b),
+                                           duration_ns, weight, error ? error : Py_None);
     Py_XDECREF(none);
     if (none || ignore_error()) {
         PyErr_Restore(type, error, traceback);

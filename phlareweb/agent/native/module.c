@@ -218,10 +218,11 @@ FUNCTION(begin_call) {
 }
 
 static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
-    if (count < 1 || count > 3) return PyErr_Format(PyExc_TypeError, "count_query takes 1 to 3 arguments");
+    if (count < 1 || count > 4) return PyErr_Format(PyExc_TypeError, "count_query takes 1 to 4 arguments");
     int64_t start_ns = PyLong_AsLongLong(arguments[0]);
     PyObject *statement = count > 1 ? arguments[1] : Py_None, *suspended = count > 2 ? arguments[2] : Py_None;
-    return !PyErr_Occurred() && count_query(start_ns, statement, suspended) ? Py_NewRef(Py_None) : NULL;
+    PyObject *outcome = count > 3 ? arguments[3] : Py_None;
+    return !PyErr_Occurred() && count_query(start_ns, statement, suspended, outcome) ? Py_NewRef(Py_None) : NULL;
 }
 
 FUNCTION(call_site) { return PyLong_FromUnsignedLong(calling_site()); }

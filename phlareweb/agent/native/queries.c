@@ -109,20 +109,22 @@ static uint32_t awaiting_site(PyObject *suspended) {
     return site;
 }
 
-bool count_query(int64_t start_ns, PyObject *statement, PyObject *suspended) {
+bool count_query(int64_t start_ns, PyObject *statement, PyObject *suspended, PyObject *outcome) {
     if (!is_recording) return true;
     int64_t duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
-    uint32_t text = 0;
+    uint32_t text = 0, outcome_id = 0;
     if (statement != Py_None && !look_up_id(statement_ids, statement, &text)) return false;
+    if (outcome != Py_None && !look_up_id(statement_ids, outcome, &outcome_id)) return false;
     evict_sites();
     uint64_t callers = awaiting_site(suspended), site = site_of_caller(callers ? (struct stack_link){0} : own_link());
     log_lock();
     text = log_definition(text);
+    outcome_id = log_definition(outcome_id);
     begin_stack(READ_DIRECTLY);
     struct event *event = end_stack(EVENT_QUERY, 0, peek_context(PyThreadState_Get()));
     if (event) {
         event->value = duration_ns;
-        event->count = text;
+        event->count = (int64_t)outcome_id << 32 | text;
         event->reference = callers << 32 | site;
     }
     log_unlock();

@@ -259,3 +259,8 @@ def test_a_query_counts_once_whether_an_orm_or_the_program_calls_the_driver(rece
     assert +by_leaf(receiver, "queries") == statements
     assert receiver.total("duration", mode="pipeline") > 0.5e9
     assert receiver.total("queries", "main") == 6
+    server = f"postgresql {databases.direct.rpartition('@')[2].partition('/')[0]}"
+    assert by_leaf(receiver, "attempts") == {
+        f"{server}: ok": sum(statements.values()) - 1,
+        f"{server}: SQLSTATE 42703": 1,
+    }

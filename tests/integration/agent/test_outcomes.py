@@ -29,6 +29,7 @@ class Client:
         self._port = port
         self.calls: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
+        self.statuses: Counter[str] = Counter()  #: of the ordinary requests that did not fail
 
     def is_served(self) -> bool:
         with socket.socket() as connection:
@@ -45,6 +46,7 @@ class Client:
             with suppress(HTTPException, ConnectionError), connection.getresponse() as response:
                 response.read()
                 has_failed = response.status >= 500
+                self.statuses[f"HTTP {response.status}"] += not has_failed
         self._record(route, "", has_failed)
 
     def leave_upload(self, path: str, route: str) -> None:
@@ -122,3 +124,7 @@ def test_calls_and_failures_agree_with_the_client(receiver: ProfileReceiver, com
 
     assert by_route_and_kind(receiver, "calls") == client.calls
     assert by_route_and_kind(receiver, "failures") == client.failures
+    assert by_route_and_kind(receiver, "outcomes") == client.calls
+    statuses = Counter(sample.functions[0] for sample in receiver.select("outcomes") for _ in range(sample.value))
+    assert sum(count for status, count in statuses.items() if "failed" in status) == client.failures.total()
+    assert statuses >= client.statuses  # the client does not see the status of the requests that it leaves

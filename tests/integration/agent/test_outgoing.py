@@ -101,6 +101,13 @@ def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output
     for client, (calls, failures) in expected.items():
         assert by_destination(receiver, "requests", client) == calls, client
         assert by_destination(receiver, "errors", client) == failures, client
+    statuses: Counter[str] = Counter()
+    for sample in receiver.select("attempts"):
+        statuses[sample.functions[0].partition(": ")[2]] += sample.value
+    http_clients = sum(not client.endswith(("redis", "grpc")) for client in expected)
+    assert sum(count for status, count in statuses.items() if not status.startswith("then ")) == total
+    assert statuses.total() - statuses["ok"] - statuses["HTTP 200"] >= receiver.total("errors")
+    assert (statuses["HTTP 503"], statuses["ECONNREFUSED"]) == (http_clients, http_clients)
     assert not [text for text in receiver.texts if "xyzzy" in text]
     for client in expected:
         seconds = by_destination(receiver, "duration", client).total() / 1e9

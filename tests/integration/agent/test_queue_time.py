@@ -25,6 +25,11 @@ def test_waits_agree_with_the_programs_clock_and_exclude_a_countdown(receiver: P
     wait_for(lambda: receiver.total("calls") >= calls, 30, "all calls arrive")
 
     assert receiver.total("queued") == len(bounds)
+    ran = [
+        f"{call.labels['task']} to {call.labels['queue']}" for call in receiver.select("calls") if "task" in call.labels
+    ]
+    assert sorted(sent.functions[0] for sent in receiver.select("sent") for _ in range(sent.value)) == sorted(ran)
+    assert receiver.total("delayed") == (program == "celery")
     for name, (shortest, longest) in bounds.items():
         labels = {"route" if program == "requests" else "task": name}
         # The program's clock is read inside the call, so up to the call's duration later.

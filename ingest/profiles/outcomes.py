@@ -1,0 +1,163 @@
+"""Parses the frames of the profiles of outcomes, and says what each status means."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+#: Errors that are about the data of one statement, such as a duplicate key or a deadlock. The server works.
+_DATA_ERROR: Final = re.compile(r"SQLSTATE (22|23|40|P0|55P03)|MySQL (1048|1062|1213|1406|1451|1452|1644|3572)$")
+_REJECTION: Final = re.compile(
+    r"HTTP 4|gRPC (?!UNKNOWN|DEADLINE_EXCEEDED|UNIMPLEMENTED|INTERNAL|UNAVAILABLE|DATA_LOSS)"
+)
+_LATE: Final = "then "
+
+#: What a server does whose callers get a status. Each completes the sentence "db-1:5432 ...".
+_PREDICATES: Final = {
+    "ECONNREFUSED": "refuses connections",
+    "ECONNRESET": "drops connections",
+    "EPIPE": "drops connections",
+    "ETIMEDOUT": "does not respond in time",
+    "cancelled": "does not respond in time",
+    "gRPC DEADLINE_EXCEEDED": "does not respond in time",
+    "EHOSTUNREACH": "is unreachable",
+    "ENETUNREACH": "is unreachable",
+    "gRPC UNAVAILABLE": "is unavailable",
+    "EAI_AGAIN": "cannot be resolved",
+    "EAI_FAIL": "cannot be resolved",
+    "EAI_NODATA": "cannot be resolved",
+    "EAI_NONAME": "cannot be resolved",
+    "TLS CERT_HAS_EXPIRED": "has an expired certificate",
+    "error": "fails",
+}
+_MEANINGS: Final = {
+    "EACCES": "permission denied",
+    "EADDRNOTAVAIL": "no local address or port available",
+    "EDQUOT": "disk quota exceeded",
+    "EMFILE": "too many open files",
+    "ENFILE": "too many open files",
+    "ENOENT": "no such file",
+    "ENOMEM": "out of memory",
+    "ENOSPC": "no space left on device",
+    "EROFS": "read-only file system",
+    "HTTP 429": "too many requests",
+    "MySQL 1040": "too many connections",
+    "MySQL 1045": "access denied",
+    "MySQL 1114": "table is full",
+    "Redis MISCONF": "cannot save to disk",
+    "Redis OOM": "out of memory",
+    "SQLSTATE 22003": "number out of range",
+    "SQLSTATE 2200H": "sequence exhausted",
+    "SQLSTATE 25006": "read-only",
+    "SQLSTATE 28P01": "wrong password",
+    "SQLSTATE 42501": "permission denied",
+    "SQLSTATE 42703": "undefined column",
+    "SQLSTATE 42P01": "undefined table",
+    "SQLSTATE 53100": "disk full",
+    "SQLSTATE 53300": "too many connections",
+    "SQLSTATE 57014": "statement cancelled",
+    "SQLSTATE 57P01": "shut down",
+    "SQLSTATE 57P03": "starting or stopping",
+}
+#: The caller's own trouble, and that of one statement. Other callers of the same server are not affected.
+_NOT_OF_SERVER: Final = re.compile(
+    r"(EMFILE|ENFILE|ENOMEM|ENOBUFS|EADDRNOTAVAIL)$|SQLSTATE (?!08|25006|28|3D|53|54000|57P|58|XX)"
+    r"|MySQL (1054|1064|1146|1205|1317|3024)$"
+)
+
+
+class StatusClass(StrEnum):
+    """How a call or an attempt has ended."""
+
+    SUCCEEDED = "succeeded"
+    REDIRECTED = "redirected"  #: 3xx, except 304
+    REJECTED = "rejected"  #: 4xx, and its counterparts in other protocols
+    FAILED = "failed"
+
+
+class CallOutcome(NamedTuple):
+    """How a request, a task or a run has ended."""
+
+    status: str  #: such as ``HTTP 403``; ``ok`` or ``failed`` if the call has none
+    status_class: StatusClass
+    reason: str = ""
+
+
+class Server(NamedTuple):
+    """The destination of a query or of an outgoing call."""
+
+    system: str  #: ``http``, ``grpc``, ``redis``, ``postgresql``, ``mysql`` or ``amqp``
+    address: str  #: ``host:port``, or a placeholder in brackets
+
+    @property
+    def has_address(self) -> bool:
+        """False for a Unix socket, and for the destinations beyond the profiler's limit."""
+        return not self.address.endswith("]")
+
+    @property
+    def title(self) -> str:
+        """The name in a sentence."""
+        return self.address if self.has_address else f"{self.system} {self.address}"
+
+
+class Attempt(NamedTuple):
+    """How a query, an outgoing call or an attempt to connect has ended."""
+
+    server: Server
+    status: str
+    is_late: bool  #: it was first counted as a success, and failed while its response was read
+
+
+@lru_cache(maxsize=1024)
+def class_of(status: str) -> StatusClass:
+    """Classify the status of an attempt, or of a call that has not failed."""
+    if status.startswith(("ok", "HTTP 1", "HTTP 2", "HTTP 304")):
+        return StatusClass.SUCCEEDED
+    if status.startswith("HTTP 3"):
+        return StatusClass.REDIRECTED
+    return StatusClass.REJECTED if _REJECTION.match(status) or _DATA_ERROR.match(status) else StatusClass.FAILED
+
+
+@lru_cache(maxsize=1024)
+def parse_call_outcome(frame: str) -> CallOutcome:
+    """Parse a frame of ``CALL_OUTCOMES``."""
+    status, _, reason = frame.partition(": ")
+    if status.endswith("failed"):
+        return CallOutcome(status.removesuffix(" failed"), StatusClass.FAILED, reason)
+    # A 5xx is no failure if the client had left.
+    kind = class_of(status)
+    return CallOutcome(status, StatusClass.REJECTED if kind is StatusClass.FAILED else kind)
+
+
+@lru_cache(maxsize=4096)
+def parse_attempt(frame: str) -> Attempt | None:
+    """Parse a frame of ``DESTINATION_OUTCOMES``. Returns None for the placeholder beyond the profiler's limit."""
+    server, _, status = frame.partition(": ")
+    system, _, address = server.partition(" ")
+    return Attempt(Server(system, address), status.removeprefix(_LATE), status.startswith(_LATE)) if status else None
+
+
+def parse_sent_task(frame: str) -> tuple[str, str]:
+    """Return the queue and the task in a frame of ``TASKS_SENT``."""
+    task, _, queue = frame.rpartition(" to ")
+    return queue, task
+
+
+def blames_server(status: str) -> bool:
+    """Return whether an attempt's status points to its server, rather than to the caller or its statement."""
+    if class_of(status) is StatusClass.REJECTED:
+        return status in ("HTTP 401", "HTTP 403", "HTTP 408", "HTTP 429", "gRPC RESOURCE_EXHAUSTED")
+    return class_of(status) is StatusClass.FAILED and not _NOT_OF_SERVER.match(status)
+
+
+def explained(reason: str) -> str:
+    """Return a reason with its meaning, as in ``ENOSPC (no space left on device)``."""
+    return f"{reason} ({_MEANINGS[reason]})" if reason in _MEANINGS else reason
+
+
+def server_predicate(status: str) -> str:
+    """Return what a server does, as in ``refuses connections``."""
+    is_response = status.startswith(("HTTP", "gRPC", "SQLSTATE", "MySQL 1", "Redis"))
+    return _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explained(status)}"
