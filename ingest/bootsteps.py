@@ -21,10 +21,9 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ingest.adapters.catalogue.storages_bucket import warn_of_blocks
 from ingest.adapters.cluster.ingester_process import IngesterProcess
-from ingest.adapters.read_path.task_queue import TaskQueue
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
+from ingest.adapters.redis.queue_reader import QueueReader
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
-from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.jit.warm_up import warm_up_core_once
 from ingest.storage.files.errors import NewerFormatError
 from ingest.wiring import operations, periodic, processes, queues, rules
@@ -80,8 +79,7 @@ class IngesterStep(bootsteps.StartStopStep):
                 "digits or ._- characters. It must not begin with a dot or end with .read."
             )
         self._process: IngesterProcess | None = None
-        self._pushes: list[PushQueue] = []
-        self._tasks: TaskQueue | None = None
+        self._queues: list[QueueReader] = []
         # An ingester consumes its queues itself, so Celery must not consume them, even if they are given on the command
         # line.
         for queue in (write_queue(settings.INGEST.instance_id), read_queue(settings.INGEST.instance_id)):
@@ -90,7 +88,7 @@ class IngesterStep(bootsteps.StartStopStep):
     def start(self, parent: Any) -> None:
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
         process = operations.ingester_process()
-        self._pushes = operations.push_queues()
+        pushes = operations.push_queues()
         try:
             process.start(warm_up_core_once, processes.freeze_loaded_objects, maybe_shutdown)
         except NewerFormatError as error:
@@ -99,8 +97,8 @@ class IngesterStep(bootsteps.StartStopStep):
         except NameInUseError as error:
             _exit_as_duplicate(error)
         self._process = process
-        self._tasks = operations.task_queue(parent.app.tasks)
-        for queue in (*self._pushes, self._tasks):
+        self._queues = [*pushes, operations.task_queue(parent.app.tasks)]
+        for queue in self._queues:
             queue.start()
         warn_of_blocks()
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
@@ -113,26 +111,23 @@ class IngesterStep(bootsteps.StartStopStep):
 
     def close(self, parent: Any) -> None:
         """Announce that the ingester is leaving. In a warm shutdown this runs before any step is stopped."""
-        if self._tasks is not None:
-            self._tasks.end()
         if self._process is not None:
             self._process.announce_leaving()
 
     def stop(self, parent: Any) -> None:
         """Finish the pushes in progress, flush if configured, and leave the ring only if everything was uploaded."""
-        if self._tasks is not None:
-            self._tasks.close()
-        for queue in self._pushes:
-            queue.end()
-        for queue in self._pushes:
-            queue.close()
-        self._tasks, self._pushes = None, []
         if self._process is not None:
             try:
-                self._process.stop()
+                self._process.stop(self._close_queues)
             except NameInUseError as error:
                 _exit_as_duplicate(error)
             self._process = None
+
+    def _close_queues(self) -> None:
+        for queue in self._queues:
+            queue.end()
+        while self._queues:
+            self._queues.pop().close()
 
     def terminate(self, parent: Any) -> None:
         """Treat a cold shutdown like a warm shutdown, because the WAL must be closed in either case."""

@@ -6,7 +6,8 @@ announced on a pub/sub channel. If a message is missed, the next poll detects th
 While Redis is unavailable, no instance can send heartbeats. The client therefore freezes the clock that it uses to
 compute heartbeat ages. The last snapshot stays in use and no instance becomes unhealthy. The clock stays frozen for a
 grace period after Redis recovers, so that live instances can send a heartbeat. If Redis has lost its data, the
-previously known instances count as present during the grace period.
+previously known instances count as present during the grace period. If Redis has gone back to an earlier state, the
+client keeps its own view until an ingester has reset the ring, but at most for the grace period.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ring.core.desc import Instance, RingDesc
 from ring.core.findings import placement_findings
 from ring.core.hashring import Snapshot
 from ring.core.roster import NO_ROSTER, Roster
-from ring.errors import NotReadyError, RingError
+from ring.errors import NotReadyError, RingError, RingStoreError
 from ring.redis_store import LoadedRing, RedisRingStore
 
 logger = logging.getLogger(__name__)
@@ -95,6 +96,8 @@ class RingClient:
         self._last_error = "the ring has not been read yet"
         self._changed = threading.Condition()
         self._reading = threading.RLock()  # so that a slow read does not replace the result of a later one
+        self._outdated_since_seconds: float | None = None
+        self._grace_seconds = _GRACE_PERIODS * config.heartbeat_period_seconds + _GRACE_SECONDS
         self._settled_seconds = settled_seconds
         self._moved_at = clock_seconds()
         self._logged_findings: frozenset[str] = frozenset()
@@ -310,24 +313,25 @@ class RingClient:
         """Make ``loaded`` the current ring."""
         known = self._known
         now = self._clock_seconds()
+        self._reject_outdated(loaded)
         was_emptied = known.epoch != "" and loaded.epoch != known.epoch
         frozen_ms, frozen_until = known.frozen_ms, known.frozen_until_seconds
         if known.revision >= 0 and (was_emptied or self._is_unavailable(known, now)):
             frozen_ms = (
                 self.now_ms() if self._is_unavailable(known, now) or frozen_ms is not None else loaded.view.ring_ms
             )
-            frozen_until = now + _GRACE_PERIODS * self.config.heartbeat_period_seconds + _GRACE_SECONDS
+            frozen_until = now + self._grace_seconds
         if frozen_ms is not None and now >= frozen_until:
             frozen_ms = None
         carried: tuple[Instance, ...] = ()
         if frozen_ms is not None:
             before = known.snapshot.instances if was_emptied else known.carried
             carried = tuple(instance for instance in before if loaded.view.ring.get(instance.id) is None)
-        ring = RingDesc.of((*loaded.view.ring, *carried))
         roster = loaded.roster
         if carried:  # these instances may not have restored their copies of the roster yet
-            members = {name: member for name, member in known.roster.members.items() if name not in roster.departed}
-            roster = replace(roster, members={**members, **roster.members})
+            roster = roster.union(known.roster)
+            carried = tuple(instance for instance in carried if instance.id not in roster.departed)
+        ring = RingDesc.of((*loaded.view.ring, *carried))
         self._swap(
             _CachedRing(
                 snapshot=known.snapshot.updated(ring),
@@ -344,6 +348,20 @@ class RingClient:
             )
         )
 
+    def _reject_outdated(self, loaded: LoadedRing) -> None:
+        """Raise RingStoreError if ``loaded`` is older than the current view. It may lack instances that have data."""
+        known, now = self._known, self._clock_seconds()
+        if loaded.epoch == known.epoch:
+            is_outdated = loaded.view.revision < known.revision
+        else:  # an emptied Redis has a later epoch, and its roster may still be incomplete
+            is_outdated = 0 < loaded.roster.version < known.roster.version and _time(loaded.epoch) < _time(known.epoch)
+        if is_outdated:
+            if self._outdated_since_seconds is None:
+                self._outdated_since_seconds = now
+            if now - self._outdated_since_seconds < self._grace_seconds:
+                raise RingStoreError("Redis has gone back to an earlier state, and no ingester has restored it yet")
+        self._outdated_since_seconds = None
+
     def _swap(self, known: _CachedRing) -> None:
         if known.revision != self._known.revision:
             self._moved_at = self._clock_seconds()
@@ -357,3 +375,8 @@ class RingClient:
             self._last_error = ""
             self._changed.notify_all()
         self._has_tried.set()
+
+
+def _time(epoch: str) -> list[int]:
+    """Return the seconds and microseconds at which an epoch began."""
+    return [int(part) for part in epoch.split(".") if part.isdecimal()]

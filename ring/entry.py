@@ -30,6 +30,8 @@ def encode_entry(instance: Instance) -> str:
             "read_only_updated_ms": instance.read_only_updated_ms,
             "versions": dict(instance.versions),
             "queue_redis": instance.queue_redis,
+            "is_bypassed": instance.is_bypassed,
+            "flag_changed_ms": instance.flag_changed_ms,
         },
         separators=(",", ":"),
     )
@@ -51,6 +53,8 @@ def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
             read_only_updated_ms=int(fields.get("read_only_updated_ms", 0)),
             versions=tuple(sorted((str(key), int(value)) for key, value in fields.get("versions", {}).items())),
             queue_redis=str(fields.get("queue_redis", MAIN_REDIS)),
+            is_bypassed=bool(fields.get("is_bypassed", False)),
+            flag_changed_ms=None if fields.get("flag_changed_ms") is None else int(fields["flag_changed_ms"]),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise EntryDamagedError(f"the ring entry of {instance_id} cannot be read: {error}") from error

@@ -25,7 +25,7 @@ from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveT
 from ring.core.readiness import why_not_ready
 from ring.core.spread_tokens import SpreadMinimizing
 from ring.core.states import InstanceState
-from ring.errors import NameInUseError, RingConfigError
+from ring.errors import NameInUseError, RingConfigError, RingStoreError
 from ring.redis_store import RedisRingStore
 from ring.tokens_file import read_tokens, tokens_path, write_tokens
 
@@ -192,7 +192,7 @@ class Lifecycler:
                 self._advance()
             except _ConflictError:
                 pause = self._rng.uniform(0.0, 0.05)
-            except (redis.RedisError, OSError, NameInUseError) as error:
+            except (redis.RedisError, OSError, NameInUseError, RingStoreError) as error:
                 pause = retry_seconds = self._failed(error, retry_seconds)
                 logger.warning("ring heartbeat failed instance=%s error=%s", self._plan.id, self.last_error)
             except Exception as error:  # a bug must not end the thread, or the instance would appear dead

@@ -6,7 +6,7 @@ Layout, with ``<ring>`` the name of the ring:
                                          heartbeat:<id>  milliseconds of the last heartbeat, by the Redis clock
                                          silent:<id>     the last heartbeat of an instance recorded as unhealthy
                                          revision        counts every change except heartbeats
-                                         epoch           when the hash was created; changes if Redis is emptied
+                                         epoch           when the hash was created; changes if Redis loses data
                                          roster          JSON (:mod:`ring.core.roster`)
     phlare:ring:<ring>:commits    zset   the commit count of each instance (:mod:`ring.replica`)
     phlare:ring:<ring>:lease:<id> string JSON (:mod:`ring.lease`)
@@ -104,21 +104,22 @@ return 1
 # The next two scripts begin their writes with a deletion. Redis then lets them finish even if it is out of memory, so
 # that ingesters can still drain their queues.
 
-#: KEYS: ring. ARGV: expected roster ('' = absent), new roster, channel. Returns 1 when written.
+#: KEYS: ring, then any keys to delete. ARGV: expected roster ('' = absent), new roster, channel. Returns 1 if written.
 _SWAP_ROSTER = """
 if (redis.call('HGET', KEYS[1], 'roster') or '') ~= ARGV[1] then return 0 end
 local time = redis.call('TIME')
 redis.call('HDEL', KEYS[1], 'roster')
+if KEYS[2] then redis.call('DEL', unpack(KEYS, 2)) end
 redis.call('HSET', KEYS[1], 'roster', ARGV[2])
 redis.call('HSETNX', KEYS[1], 'epoch', time[1] .. '.' .. time[2])
 redis.call('PUBLISH', ARGV[3], redis.call('HINCRBY', KEYS[1], 'revision', 1))
 return 1
 """
 
-#: KEYS: lease. ARGV: expected lease, new lease ('' = delete), TTL. Returns the stored lease if it is another one.
+#: KEYS: lease. ARGV: expected lease, new lease ('' = none), TTL. Returns the stored lease if it is another one.
 _SWAP_LEASE = """
-local stored = redis.call('GET', KEYS[1])
-if stored and stored ~= ARGV[1] then return stored end
+local stored = redis.call('GET', KEYS[1]) or ''
+if stored ~= ARGV[1] then return stored end
 redis.call('DEL', KEYS[1])
 if ARGV[2] ~= '' then redis.call('SET', KEYS[1], ARGV[2], 'EX', ARGV[3]) end
 """
@@ -241,6 +242,9 @@ class RedisRingStore:
         """Return whether the instance has a ring entry, even if the entry is damaged."""
         return self._entry_text(instance_id) is not None
 
+    def has_lease(self, instance_id: str) -> bool:
+        return bool(self.client.exists(f"{self.key}:lease:{instance_id}"))
+
     def history(self, limit: int = HISTORY_ENTRIES) -> list[HistoryEntry]:
         """Return the latest changes, newest first."""
         lines = cast("list[Any]", self.client.lrange(self.history_key, 0, limit - 1))
@@ -276,15 +280,19 @@ class RedisRingStore:
         return "ZADD", self._commits_key, "GT", commits, instance_id
 
     def swap_lease(self, instance_id: str, expected: bytes, lease: bytes) -> bytes | None:
-        """Write a lease and return None if the stored one is absent or ``expected``. Otherwise return the stored one.
+        """Write a lease and return None if the stored one is ``expected``. Otherwise return the stored one.
 
-        An empty ``lease`` is a deletion.
+        Empty bytes stand for no lease.
         """
         stored = self._lease_script([f"{self.key}:lease:{instance_id}"], [expected, lease, _LEASE_TTL_SECONDS])
         return None if stored is None else _text(stored).encode()
 
-    def update_roster(self, change: Callable[[Roster], Roster]) -> Roster:
-        """Replace the roster with ``change(roster)`` and return the result, retrying on concurrent updates."""
+    def update_roster(self, change: Callable[[Roster], Roster], resets_ring: bool = False) -> Roster:
+        """Replace the roster with ``change(roster)`` and return the result, retrying on concurrent updates.
+
+        With ``resets_ring``, a change also deletes all entries and commit counts, as if Redis had been emptied.
+        """
+        keys = [self.key, self.key, self._commits_key] if resets_ring else [self.key]
         for _ in range(_MAX_ATTEMPTS):
             text = self.client.hget(self.key, "roster")
             stored = decode_roster(text)
@@ -292,7 +300,7 @@ class RedisRingStore:
             if roster == stored:
                 return stored
             roster = replace(roster, version=roster.version + 1)
-            if self._roster_script([self.key], [text or "", encode_roster(roster), self.channel]):
+            if self._roster_script(keys, [text or "", encode_roster(roster), self.channel]):
                 return roster
         raise RingStoreError("the roster could not be updated because of repeated concurrent changes")
 
@@ -361,7 +369,7 @@ class RedisRingStore:
             if instance.read_only == read_only:
                 return instance
             since = max(ring_ms, instance.read_only_updated_ms)
-            return replace(instance, read_only=read_only, read_only_updated_ms=since)
+            return replace(instance, read_only=read_only, read_only_updated_ms=since, flag_changed_ms=None)
 
         return self._change(instance_id, changed, reason)
 

@@ -3,10 +3,14 @@
 A disk is *intact* if the last process under the name wrote it, and if it has every commit that was acknowledged. For
 the second check, the number of commits is stored on the disk, and is sent to Redis ahead of the acks. Any doubt counts
 as a loss, which costs only an early upload.
+
+If Redis goes back to an earlier state, none of its entries and commit counts can be trusted. The first ingester that
+notices deletes them, which leaves the one case of an emptied Redis.
 """
 
 from __future__ import annotations
 
+import itertools
 import logging
 import math
 import struct
@@ -50,6 +54,13 @@ class ReplicaDisk(Protocol):
     def save_commits(self, commits: int) -> None: ...
 
 
+class RosterArchive(Protocol):
+    """The copy of the roster in the database, which does not depend on which ingesters return."""
+
+    def update(self, change: Callable[[Roster], Roster]) -> None:
+        """Replace the copy with ``change(copy)``, retrying on concurrent updates. Raises RingStoreError."""
+
+
 class Uploader(Protocol):
     """Moves an ingester's data to the bucket."""
 
@@ -63,7 +74,8 @@ class Uploader(Protocol):
 class Replica:
     """Maintains one ingester's lease and its record in the roster. Thread-safe.
 
-    Call ``try_claim`` until it succeeds, then ``sync`` every second, and ``opened`` after the WAL replay.
+    Call ``try_claim`` until it succeeds, then ``sync`` every second, and ``opened`` after the WAL replay. Call
+    ``sync_archive`` every second from another thread, so that a slow database delays no push.
     """
 
     def __init__(
@@ -72,6 +84,7 @@ class Replica:
         config: RingConfig,
         lease: NameLease,
         disk: ReplicaDisk,
+        archive: RosterArchive,
         uploader: Uploader,
         push_deadline_seconds: float,
         clock_seconds: Callable[[], float],
@@ -82,6 +95,10 @@ class Replica:
         self._lease = lease
         self._name = lease.name
         self._disk = disk
+        self._archive = archive
+        self._archived: Roster | None = None  # the archive has at least this version
+        self._is_known_to_redis = False  # Redis still had a commit count of this ingester when it started
+        self._roster_ids = (f"{lease.holder.incarnation}.{number}" for number in itertools.count())
         self._uploader = uploader
         # A push that a lost disk has acknowledged can still reach its quorum here, until its deadline.
         self._settle_seconds = push_deadline_seconds + STALE_VIEW_SECONDS
@@ -112,11 +129,15 @@ class Replica:
         with self._lock:
             if not self._lease.try_acquire():
                 return False
+            self._restore(self._saved)
+            with suppress(*SYNC_ERRORS):
+                self.sync_archive()
             records = (roster.members.get(self._name) for roster in (self._saved, self._store.load().roster))
             directories = {record.directory for record in records if record is not None}
             self.may_be_copy |= bool(directories - {self._lease.holder.directory_lock})
             acknowledged = self._store.commits(self._name)
             highest = max(self.commits, acknowledged or 0, commits_elsewhere())
+            self._is_known_to_redis = acknowledged is not None
             self._has_unreported_loss = acknowledged is None or self.commits < highest
             self._update_roster()
             self.commits = highest
@@ -148,6 +169,9 @@ class Replica:
             try:
                 self._lease.renew(self._is_open)
                 if not self._has_left:
+                    if self._lease.was_lost:
+                        self._restore(self._saved, has_lost_updates=True)
+                        self._lease.was_lost, self._loaded = False, None
                     loaded = self._update_roster(next_entry)
                     self._record_commits()
                     self._watch_peers(loaded)
@@ -157,13 +181,25 @@ class Replica:
                     self.fenced_by = error
                 raise
 
+    def sync_archive(self) -> None:
+        """Merge the archived roster into that of Redis, and archive the result. Raises ``SYNC_ERRORS``."""
+        if (saved := self._saved) is not self._archived:
+            self._archive.update(self._restore)
+            self._archived = saved
+
     def leave(self) -> None:
         """Leave the roster. Everything must be uploaded, and no more writes be accepted. Raises ``SYNC_ERRORS``."""
         with self._lock:
             self.sync()
-            self._store.update_roster(lambda roster: roster.without(self._name))
+            self._saved = self._store.update_roster(
+                lambda roster: self._merged(roster, self._saved).without(self._name)
+            )
             self._has_left = True
-            self._disk.save_roster(NO_ROSTER)  # the copy would become outdated
+            self._disk.save_roster(self._saved)
+        # The copy on the disk would become outdated, but it may be the last one until the archive has its content.
+        with suppress(*SYNC_ERRORS):
+            self.sync_archive()
+            self._disk.save_roster(NO_ROSTER)
 
     def release(self) -> None:
         """Free the name at the end of the process."""
@@ -180,6 +216,12 @@ class Replica:
         except SYNC_ERRORS as error:
             return str(error) or type(error).__name__
         return ""
+
+    def why_not_reading(self) -> str:
+        """Like ``why_not_serving``, for queries. A reply also vouches that the roster lacks no member."""
+        if self._archived is None and not self._is_known_to_redis:
+            return "the list of ingesters has not been read from the database yet"
+        return self.why_not_serving()
 
     def admit(self, replication: Replication | None, needs_lease: bool) -> bool:
         """Record how a write was sent, and return whether it may be stored. None stands for the ingester's settings.
@@ -216,7 +258,7 @@ class Replica:
         uploaded = self._advance_uploads(loaded.roster)
 
         def change(roster: Roster) -> Roster:
-            roster = self._with_own_record(self._restored(roster), uploaded, has_entry=entry is not None)
+            roster = self._with_own_record(self._merged(roster, self._saved), uploaded, has_entry=entry is not None)
             return _with_position(roster, next_entry or entry, is_published=next_entry is None)
 
         roster = loaded.roster if change(loaded.roster) == loaded.roster else self._store.update_roster(change)
@@ -234,13 +276,24 @@ class Replica:
             self._store.record_commits(self._name, commits)
             self._sent_commits = roster_id, commits
 
-    def _restored(self, roster: Roster) -> Roster:
-        """Merge the saved copy into ``roster`` if Redis was emptied, or went back to an earlier state."""
-        saved, holder = self._saved, self._lease.holder
-        if not roster.id or (roster.id == saved.id and roster.version < saved.version):
-            # The new id makes the other ingesters merge their copies too.
-            roster = replace(roster, id=f"{holder.incarnation}.{holder.renewals}", version=saved.version)
-        return roster if roster.id == saved.id else roster.merged(saved)
+    def _restore(self, copy: Roster, has_lost_updates: bool = False) -> Roster:
+        """Return the roster of Redis, after adding what only ``copy`` has."""
+
+        def reset(roster: Roster) -> Roster:
+            # With another id, the roster has already been restored since the loss.
+            if roster.id and (roster.lacks_updates_of(copy) or (has_lost_updates and roster.id == copy.id)):
+                logger.info("ring reset instance=%s cause=Redis lacks the latest changes", self._name)
+                return replace(roster.merged(copy, is_outdated=True), id=next(self._roster_ids))
+            return roster
+
+        with self._lock:
+            self._store.update_roster(reset, resets_ring=True)
+            return self._store.update_roster(lambda roster: self._merged(roster, copy))
+
+    def _merged(self, roster: Roster, copy: Roster) -> Roster:
+        if not roster.id or roster.lacks_updates_of(copy):
+            roster = replace(roster, id=next(self._roster_ids))  # makes the other ingesters merge their copies too
+        return roster if roster.id == copy.id else roster.merged(copy)
 
     def _with_own_record(self, roster: Roster, uploaded: Collection[Repair | Replication], has_entry: bool) -> Roster:
         incarnation, directory = self._lease.holder.incarnation, self._lease.holder.directory_lock
@@ -305,17 +358,19 @@ class Replica:
         """Upload when a peer's heartbeats stop, in case it never returns. Apply auto-forget to absent members."""
         if not self._is_open:
             return
-        silent = loaded.silent.keys() - {self._name}
-        if silent.difference(self._silent) and self._configured.factor > 1:
+        now_seconds = self._clock_seconds()
+        # A member that was lost together with Redis has no entry, and so no heartbeat that could become old.
+        absent = loaded.roster.members.keys() - loaded.view.ring.instances.keys()
+        self._absent_since_seconds = {name: self._absent_since_seconds.get(name, now_seconds) for name in absent}
+        silent = set(loaded.silent)
+        for name, since_seconds in self._absent_since_seconds.items():
+            if now_seconds - since_seconds > self._config.silence_ms / 1000:
+                silent.add(name)
+            if 0 < self._config.auto_forget_seconds < now_seconds - since_seconds:
+                self._store.remove(name, f"forgotten by {self._name}: absent for too long")
+        if silent.difference(self._silent, [self._name]) and self._configured.factor > 1:
             self._uploader.start_flush()
         self._silent = silent
-        if self._config.auto_forget_seconds:
-            now_seconds = self._clock_seconds()
-            absent = loaded.roster.members.keys() - loaded.view.ring.instances.keys()
-            self._absent_since_seconds = {name: self._absent_since_seconds.get(name, now_seconds) for name in absent}
-            for name, since_seconds in self._absent_since_seconds.items():
-                if now_seconds - since_seconds > self._config.auto_forget_seconds:
-                    self._store.remove(name, f"forgotten by {self._name}: absent for too long")
 
 
 def _with_position(roster: Roster, entry: Instance | None, is_published: bool) -> Roster:

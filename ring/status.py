@@ -143,7 +143,7 @@ def _row(instance: Instance, owned: int, now_ms: int, timeout_ms: int, silence_m
         tokens=len(instance.tokens),
         ownership=owned / RING_SIZE,
         read_only=instance.read_only,
-        read_only_updated_at=instance.read_only_updated_ms / 1000 if instance.read_only_updated_ms else None,
+        read_only_updated_at=instance.read_only_changed_ms / 1000 if instance.read_only_changed_ms else None,
         versions=instance.versions,
     )
 

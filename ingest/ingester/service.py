@@ -120,7 +120,7 @@ class Ingester:
         self.membership_problem: Callable[[], str] = _no_problem
         #: Returns why the push queue cannot be read, or an empty string.
         self.queue_problem: Callable[[], str] = _no_problem
-        #: Returns why this process must not respond under the ingester's name, or an empty string.
+        #: Returns why this process must not serve reads under the ingester's name, or an empty string.
         self.lease_problem: Callable[[], str] = _no_problem
         #: Returns whether the next stop uploads everything and unregisters.
         self.is_shutdown_prepared: Callable[[], bool] = bool

@@ -215,7 +215,7 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
     Also report any server that is a single point of failure for pushes.
     """
     rules = facts.ring.rules
-    spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
+    spare_copies = rules.replication_factor - min_success(rules.replication_factor)
     for name in sorted({one.queue_redis for one in facts.ring.instances}):
         members = [one for one in facts.ring.instances if one.queue_redis == name]
         names = tuple(one.id for one in members)

@@ -54,8 +54,9 @@ from ingest.query_executor.series_limit import TooManySeriesError
 from ingest.query_executor.slices import joined
 from ingest.storage.block.meta import COMPACTED
 
-#: A read is retried when a source fails or a part disappears between two requests.
-MAX_ATTEMPTS = 3
+#: A read is retried when a source fails or a part disappears between two requests, or the ring changes. Scaling
+#: changes one ingester in each zone, and each change can cost an attempt.
+MAX_ATTEMPTS = 6
 #: Operations that gain nothing from another replica: HELD reads no bucket blocks, and metric samples are sent in full.
 _QUORUM_ONLY = frozenset({ReadOp.HELD, *OF_SAMPLES})
 

@@ -39,7 +39,7 @@ class ReadSources:
             return True
         self._read_set = current
         failed = self._lost.keys() & {BUCKET, *current.instances} - {source.name for source in previous.missing}
-        self._lost = {name: self._lost[name] for name in failed}
+        self._lost = {name: self._lost[name] for name in failed if not current.has_restarted([name], since=previous)}
         self._lost |= {source.name: source.reason for source in current.missing}
         if current.has_restarted(self._expected, since=previous):
             return False  # its reply may describe a disk that it no longer has

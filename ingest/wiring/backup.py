@@ -27,7 +27,7 @@ from ingest.storage.files.fs import unescape_component
 from ingest.wiring import installation, processes
 from ingest.wiring.operations import flush_all
 from ring.core.hashring import Snapshot
-from ring.core.states import READ
+from ring.core.states import REPORTING
 from ring.errors import NotReadyError
 from ring.redis_store import RedisRingStore
 
@@ -105,7 +105,7 @@ def is_running() -> bool:
     except FileNotFoundError:
         pass
     ring = _load_ring()
-    return ring is not None and bool(ring[0].healthy(READ, ring[1]).any())
+    return ring is not None and bool(ring[0].healthy(REPORTING, ring[1]).any())
 
 
 def _flush_stopped() -> None:

@@ -29,6 +29,7 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.orm_audit import record_access
+from ingest.models import RosterRecord
 from ingest.operations.identity import Mismatch, MismatchError, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
@@ -159,6 +160,7 @@ def accept(actor: Actor) -> RebuildResult:
 
 def finish_restore(only_database: bool) -> Pairing:
     """Make a restored and migrated database match the bucket, pair the two, and return the pairing."""
+    RosterRecord.objects.all().delete()  # its ingesters uploaded their data for the backup, and may not exist any more
     rebuilt = recover_database()
     for note in rebuilt.left_out:
         log.warning("block_not_listed", block=note)

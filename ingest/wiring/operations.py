@@ -18,6 +18,7 @@ from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.cluster.redis_commands import RedisIngesters, claim_command, send_result
 from ingest.adapters.cluster.replica_runner import ReplicaRunner
 from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
+from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.adapters.db.orm_audit import OrmAuditLog
 from ingest.adapters.read_path.task_queue import TaskQueue
@@ -122,9 +123,15 @@ def ingester_process() -> IngesterProcess:
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
             lambda: os.kill(os.getpid(), signal.SIGTERM),
+            _drain_pushes,
         )
 
     return once("ingester_process", build)
+
+
+def _drain_pushes() -> None:
+    for queue in push_queues():
+        queue.drain(settings.INGEST.push_deadline_seconds)
 
 
 def _replica_runner() -> ReplicaRunner:
@@ -135,8 +142,10 @@ def _new_replica() -> Replica:
     config, directory = settings.INGEST, ingester_directory()
     store = RedisRingStore(get_redis(), settings.RING.name)
     lease = NameLease(store, config.instance_id, LeaseHolder.of_this_process(directory / LOCK_FILE), time.monotonic)
-    disk = ReplicaFiles(directory)
-    return Replica(store, settings.RING, lease, disk, get_ingester(), config.push_deadline_seconds, time.monotonic)
+    disk, archive = ReplicaFiles(directory), OrmRosterArchive(settings.RING.name)
+    return Replica(
+        store, settings.RING, lease, disk, archive, get_ingester(), config.push_deadline_seconds, time.monotonic
+    )
 
 
 def _commits_on_own_redis() -> int:
@@ -154,6 +163,10 @@ def push_queues() -> list[PushQueue]:
     server. The ingester is not ready while that second queue is unreadable, so a wrong password stops a rolling restart
     at the first ingester.
     """
+    return once("push_queues", _push_queues)
+
+
+def _push_queues() -> list[PushQueue]:
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
     runner, store = _replica_runner(), RedisRingStore(get_redis(), settings.RING.name)
 

@@ -292,12 +292,13 @@ def get_querier() -> Querier:
 
 def _build_querier() -> Querier:
     config = settings.INGEST
-    sources = RedisSources(get_redis(), read_address)
+    readers = get_readers()
+    sources = RedisSources(get_redis(), read_address, readers.has_stopped)
     minimized = None
     if config.query_hedge_seconds > 0:
         minimized = MinimizedReads(sources, config.query_hedge_seconds, config.zone)
     gatherer = QueryFanout(
-        get_readers(),
+        readers,
         sources,
         get_catalogue(),
         config.query_deadline_seconds,

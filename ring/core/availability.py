@@ -11,7 +11,7 @@ import numpy as np
 from ring.core.hashring import Snapshot
 from ring.core.replication import ReplicaSet, RingRejection, min_success, nothing_is_lost
 from ring.core.roster import NO_ROSTER, Roster
-from ring.core.states import READ, WRITE, InstanceState
+from ring.core.states import READ, WRITE
 from ring.core.tokens import RING_SIZE
 
 
@@ -75,13 +75,14 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, rejecting: Collection[str]
     storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes
     for one, well in zip(snapshot.instances, healthy, strict=True):
         zone = one.zone if rules.zone_awareness_enabled else ""
-        if zone or not one.read_only:
+        is_skipped = one.read_only or one.is_bypassed
+        if zone or not is_skipped:
             storing.setdefault(zone or one.id, [])
-        if not one.read_only:
+        if not is_skipped:
             storing[zone or one.id].append(well and one.id not in rejecting)
     copies = min(rules.replication_factor, len(storing))
     failing = sum(not members or not all(members) for members in storing.values())
-    return failing > copies - min_success(rules.replication_factor, copies)
+    return failing > copies - min_success(rules.replication_factor)
 
 
 def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = (), roster: Roster = NO_ROSTER) -> Coverage:
@@ -89,8 +90,7 @@ def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = (), r
 
     ``silent`` contains the ids of unresponsive instances, regardless of their state in the ring.
     """
-    # A joining instance has no data yet.
-    members = [one for one in snapshot.instances if one.state is not InstanceState.JOINING]
+    members = [one for one in snapshot.instances if one.state in READ.healthy]
     rules = snapshot.rules
     unavailable = [
         one.id for one in members if one.id in silent or not one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms)

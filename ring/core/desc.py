@@ -22,13 +22,22 @@ class Instance:
     state: InstanceState
     tokens: tuple[int, ...] = ()  #: ascending, unique; empty before joining
     heartbeat_ms: int = 0
-    registered_ms: int = 0  #: when the entry was created; 0 = unknown
+    registered_ms: int = 0  #: when the entry was created, or the instance joined; 0 = unknown
     read_only: bool = False  #: excluded from write shards but still queried; independent of the state
-    read_only_updated_ms: int = 0  #: last change of ``read_only``; 0 = never
+    read_only_updated_ms: int = 0  #: last change of ``read_only``, or start or end of LEAVING; 0 = never
     versions: tuple[tuple[str, int], ...] = ()  #: (component, version) pairs, for pages only
     queue_redis: str = (
         MAIN_REDIS  #: name of the Redis that holds the queue ``addr``; never a URL, which may contain a password
     )
+    #: Shuffle shards write to a substitute, because the instance joins or leaves. It then updates ``registered_ms`` or
+    #: ``read_only_updated_ms``, so that readers of every version include the substitute. Up to 0.11.0, none does that.
+    is_bypassed: bool = False
+    flag_changed_ms: int | None = None  #: last change of ``read_only``, if LEAVING has moved ``read_only_updated_ms``
+
+    @property
+    def read_only_changed_ms(self) -> int:
+        """When ``read_only`` itself last changed; 0 = never."""
+        return self.read_only_updated_ms if self.flag_changed_ms is None else self.flag_changed_ms
 
     def reads_from(self, redis_name: str) -> bool:
         """Return whether the instance consumes a queue on the given Redis.

@@ -55,7 +55,7 @@ def _too_few(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
 
 
 def _consequence(what: str, factor: int, replicas: int) -> ConfigFinding:
-    needed = min_success(factor, replicas)
+    needed = min_success(factor)
     if replicas < needed:
         text = f"{what}{needed} replicas are needed for a quorum, so every push is rejected."
         return ConfigFinding(Severity.IMPOSSIBLE, text)
@@ -78,7 +78,7 @@ def _without_zone(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]
 def _even(factor: int) -> list[ConfigFinding]:
     if factor % 2:
         return []
-    needed = min_success(factor, factor)
+    needed = min_success(factor)
     spare = factor - needed
     tolerated = "no failure" if not spare else count(spare, "failure")
     return [

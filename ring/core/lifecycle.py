@@ -152,6 +152,8 @@ def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms
         base = Instance(plan.id, plan.addr, plan.zone, InstanceState.PENDING, registered_ms=view.ring_ms)
     else:
         base = replace(found, state=RESUMED[found.state])
+        if found.state is InstanceState.LEAVING:
+            base = _with_bypass(base, False, view.ring_ms)
     base = plan.written_over(base)
     reason = "started" if found is None else f"restarted, was {found.state}"
     if base.state is InstanceState.ACTIVE and base.tokens:
@@ -212,11 +214,15 @@ def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms:
     """
     if found is None:
         return _register_again(membership, ring_ms)
+    if _is_outdated(found, membership.entry):
+        return Step(membership, (Publish(membership.entry, found, "the ring entry was outdated"),))
     membership = _caught_up(membership, found, clock_ms)
     mine = membership.entry
     plan = membership.plan
     tokens = found.tokens or mine.tokens
     wanted = replace(plan.written_over(found), state=mine.state, tokens=tokens)
+    if found.state is not mine.state:
+        wanted = replace(wanted, is_bypassed=mine.is_bypassed)
     after = replace(membership, entry=wanted)
     instructions: list[Instruction] = []
     if wanted != found:
@@ -254,6 +260,7 @@ def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
         entry = replace(found, state=state)
     if entry == found:
         return Step(replace(membership, entry=entry))
+    entry = _with_bypass(entry, True, ring_ms)
     return Step(replace(membership, entry=entry), (Publish(entry, found, "leaving"),))
 
 
@@ -267,6 +274,21 @@ def finish(membership: Membership, unregister: bool | None = None) -> tuple[Inst
 
 
 # ---------------------------------------------------------------------------------------------------------- details
+
+
+def _with_bypass(entry: Instance, is_bypassed: bool, ring_ms: int) -> Instance:
+    """Start or end the writes to a substitute. A read-only instance has one anyway."""
+    changed_ms = entry.read_only_updated_ms if entry.read_only else max(ring_ms, entry.read_only_updated_ms)
+    return replace(
+        entry, is_bypassed=is_bypassed, read_only_updated_ms=changed_ms, flag_changed_ms=entry.read_only_changed_ms
+    )
+
+
+def _is_outdated(found: Instance, mine: Instance) -> bool:
+    """Return whether Redis has gone back to an earlier entry, possibly that of a predecessor that was leaving."""
+    if found.state is InstanceState.LEAVING and mine.state is not InstanceState.LEAVING:
+        return True
+    return found.registered_ms < mine.registered_ms or found.read_only_updated_ms < mine.read_only_updated_ms
 
 
 def _caught_up(membership: Membership, found: Instance, clock_ms: int) -> Membership:
@@ -298,9 +320,7 @@ def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rn
     taken = view.ring.taken_tokens(besides=plan.id)
     held = attributed_tokens(view.ring, plan.id) or tuple(t for t in membership.spare_tokens if t not in taken)
     tokens = _filled(plan, held, taken, rng)
-    if plan.observe_period_ms > 0:
-        return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view.revision, clock_ms)
-    return _publish_tokens(membership, found, tokens, InstanceState.ACTIVE, view.revision, clock_ms)
+    return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view, clock_ms)
 
 
 def _end_observation(membership: Membership, found: Instance, view: View, clock_ms: int, rng: random.Random) -> Step:
@@ -311,9 +331,9 @@ def _end_observation(membership: Membership, found: Instance, view: View, clock_
     plan = membership.plan
     owned = attributed_tokens(view.ring, plan.id)
     if owned and len(owned) == len(found.tokens):
-        return _publish_tokens(membership, found, owned, InstanceState.ACTIVE, view.revision, clock_ms)
+        return _publish_tokens(membership, found, owned, InstanceState.ACTIVE, view, clock_ms)
     tokens = _filled(plan, owned, view.ring.taken_tokens(besides=plan.id), rng)
-    return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view.revision, clock_ms)
+    return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view, clock_ms)
 
 
 def _publish_tokens(
@@ -321,14 +341,18 @@ def _publish_tokens(
     found: Instance,
     tokens: tuple[int, ...],
     state: InstanceState,
-    revision: int,
+    view: View,
     clock_ms: int,
 ) -> Step:
     plan = membership.plan
     entry = replace(plan.written_over(found), state=step(membership.state, state), tokens=tokens)
+    if state is InstanceState.JOINING:
+        entry = replace(entry, is_bypassed=True)
+    else:
+        entry = replace(entry, is_bypassed=False, registered_ms=max(view.ring_ms, found.registered_ms))
     until = clock_ms + plan.observe_period_ms if state is InstanceState.JOINING else None
     reason = f"tokens published, observing for {plan.observe_period_ms} ms" if until is not None else "joined"
-    instructions: tuple[Instruction, ...] = (Publish(entry, found, reason, revision),)
+    instructions: tuple[Instruction, ...] = (Publish(entry, found, reason, view.revision),)
     if state is InstanceState.ACTIVE:
         instructions = (*instructions, SaveTokens(tokens))
     after = replace(membership, entry=entry, join_at_ms=None, join_by_ms=None, observe_until_ms=until)

@@ -22,7 +22,7 @@ class Replication(NamedTuple):
     def is_weaker_than(self, expected: Replication) -> bool:
         """Return whether a read quorum for ``expected`` can miss all replicas that acknowledged such a write."""
         may_share_zone = expected.is_zone_aware and not self.is_zone_aware
-        failure_domains = 1 if may_share_zone else min_success(self.factor, 0)
+        failure_domains = 1 if may_share_zone else min_success(self.factor)
         return failure_domains <= expected.factor // 2
 
     @property
@@ -96,13 +96,13 @@ class ReplicaSet:
 EMPTY_RING = RingRejection(RejectionKind.EMPTY_RING, "The ring is empty: no instance owns a token.")
 
 
-def min_success(replication_factor: int, set_size: int) -> int:
-    """Return the quorum size of a replica set.
+def min_success(replication_factor: int) -> int:
+    """Return the number of acks that a push needs, however many instances the ring has.
 
-    The quorum is based on the replication factor even if the ring has fewer instances. With a replication factor of 3,
-    a single replica is never a quorum.
+    Substitutes do not raise it. A query reads all instances of a tenant except ``replication_factor // 2``, not only
+    the replicas of a key, so it finds a push on whichever instances have acknowledged it.
     """
-    return max(replication_factor, set_size) // 2 + 1
+    return replication_factor // 2 + 1
 
 
 def quorum_set(
@@ -114,7 +114,7 @@ def quorum_set(
     is left out of the replica set, because the walk has already added a substitute for it. An ACTIVE instance without a
     recent heartbeat gets no substitute, and still owns the key.
     """
-    needed = min_success(replication_factor, len(walked))
+    needed = min_success(replication_factor)
     if all(healthy) and len(walked) == len(healthy) >= needed:  # fast path; a third of the cost of a lookup
         return ReplicaSet(tuple(walked), len(walked) - needed)
     alive = tuple(instance for instance, is_healthy in zip(walked, healthy, strict=True) if is_healthy)

@@ -11,8 +11,8 @@ Whatever would break the second case is recorded first:
 * If an ingester may have lost data, is forgotten, or moves on the ring, the other members get a :class:`Repair`.
 * Before an ingester stores a write, it records the :class:`Replication` with which the write was sent.
 
-Only the member itself removes these records, once it has uploaded the data that it had. Each ingester has a copy of the
-roster on its disk, and merges it back if Redis loses the original.
+Only the member itself removes these records, once it has uploaded the data that it had. The database and each
+ingester's disk have a copy of the roster, which ingesters merge back if Redis loses it, or its latest changes.
 """
 
 from __future__ import annotations
@@ -22,10 +22,12 @@ from dataclasses import dataclass, field, replace
 
 from ring.core.desc import RingDesc
 from ring.core.replication import Replication
-from ring.core.states import InstanceState
+from ring.core.states import READ
 
 #: Number of retained tombstones. Without its tombstone, a member may be restored and must then be forgotten again.
 MAX_DEPARTED = 256
+#: A copy from before this many restarts of a member can likewise restore it.
+MAX_PREDECESSORS = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,17 @@ class RosterMember:
     tokens_checksum: int | None = None  #: None until it has joined the ring
     replications: frozenset[Replication] = frozenset()  #: of its writes that may not be uploaded; empty = no such data
     repair: Repair | None = None
+    #: Earlier incarnations, oldest first. They order two records without a clock. Version 0.11.0 drops this field.
+    predecessors: tuple[str, ...] = ()
+
+    @property
+    def lineage(self) -> tuple[str, ...]:
+        return *self.predecessors, self.incarnation
+
+    def descends_from(self, other: RosterMember) -> bool:
+        """Return whether this record is of the same process as ``other``, or of one that is known to be later."""
+        # A process that was forgotten while it ran occurs twice.
+        return self.lineage.count(other.incarnation) >= other.lineage.count(other.incarnation)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +66,7 @@ class Roster:
     """One version of the roster. Methods return a changed copy, and the store increments ``version``."""
 
     id: str = ""  #: changes whenever Redis has lost updates; empty if there is no roster
-    version: int = 0
+    version: int = 0  #: a merge raises it above that of the copy, so a lower one shows that updates were lost
     members: Mapping[str, RosterMember] = field(default_factory=dict)
     #: Tombstones, so that an old copy does not restore these members. One that returns may store pushes that were
     #: queued before it left, so its tombstone retains its position and receives repairs.
@@ -87,14 +100,23 @@ class Roster:
         return {
             name: member.zone
             for name, member in self.members.items()
-            if member.replications and ((entry := ring.get(name)) is None or entry.state is InstanceState.JOINING)
+            if member.replications and ((entry := ring.get(name)) is None or entry.state not in READ.healthy)
         }
+
+    def lacks_updates_of(self, copy: Roster) -> bool:
+        """Return whether ``copy``, which was read first, proves that this roster has gone back in time."""
+        return self.version < copy.version or (self.id == copy.id and not all(map(self.record, copy.members)))
+
+    def record(self, name: str) -> RosterMember | None:
+        """Return a member or its tombstone."""
+        return self.members.get(name) or self.departed.get(name)
 
     # -------------------------------------------------------------------------------------------------- changing
 
     def with_member(self, name: str, member: RosterMember) -> Roster:
-        departed = dict(self.departed)
-        if (former := departed.pop(name, None)) is not None:
+        departed, former = dict(self.departed), self.record(name)
+        if former is not None and (departed.pop(name, None) or former.incarnation != member.incarnation):
+            member = replace(member, predecessors=former.lineage[-MAX_PREDECESSORS:])
             member = replace(member, zone=former.zone, tokens_checksum=former.tokens_checksum, repair=former.repair)
         return replace(self, members={**self.members, name: member}, departed=departed)
 
@@ -128,20 +150,59 @@ class Roster:
             return moved
         return moved._with_repairs(f"{name} changed its zone or tokens")
 
-    def merged(self, copy: Roster) -> Roster:
-        """Restore the content of a roster that Redis has lost. The invariant holds for any order of merges."""
-        roster = self
-        for name, saved in copy.members.items():
-            if name not in self.departed:
-                member = self.members.get(name, saved)
-                replications, repair = member.replications | saved.replications, member.repair or saved.repair
-                roster = roster.with_member(name, replace(member, replications=replications, repair=repair))
-        for name, saved in copy.members.items():
-            current = roster.members.get(name)
-            # These changes were made without knowledge of the members that have just been restored.
-            if current is None or current.incarnation != saved.incarnation:
-                roster = roster._with_repairs(f"{name} may have lost data")
+    def merged(self, copy: Roster, is_outdated: bool = False) -> Roster:
+        """Restore the content of a roster that Redis has lost. The invariant holds for any order of merges.
+
+        ``is_outdated`` says that Redis has gone back in time, so that disks were checked against old commit counts.
+        """
+        roster, own_changes = self.union(copy), self._changed_since(copy)
+        if self.id == copy.id and self.version < copy.version and not own_changes:
+            # This is an earlier state of the copy. Its repairs may be finished, and a dead member could not repeat one.
+            members = {name: replace(one, repair=copy.members[name].repair) for name, one in roster.members.items()}
+            roster = replace(roster, members=members)
+        # A restart or a departure has requested repairs only for the members and writes that its roster knew of.
+        has_gained = copy._changed_since(self) or any(
+            member.replications != self.members[name].replications for name, member in roster.members.items()
+        )
+        if own_changes and (has_gained or is_outdated):
+            return roster._with_repairs(f"{own_changes[0]} may have lost data")
+        for name in roster.members:
+            records = filter(None, (self.record(name), copy.record(name)))
+            if len({(one.zone, one.tokens_checksum) for one in records if one.tokens_checksum is not None}) > 1:
+                return roster._with_repairs(f"{name} changed its zone or tokens")
         return roster
+
+    def union(self, copy: Roster) -> Roster:
+        """Return the later record of each name, with the duties of both. In doubt, a member wins over a tombstone."""
+        version = max(self.version, copy.version)
+        members: dict[str, RosterMember] = {}
+        departed: dict[str, RosterMember] = {}
+        for name, own in {**copy.departed, **copy.members, **self.departed, **self.members}.items():
+            saved = copy.record(name) or own
+            is_restored = name in copy.members and name not in self.members
+            is_copy_later = not self._knows(name, copy) and (is_restored or copy._knows(name, self))
+            later, record = (copy, saved) if is_copy_later else (self, own)
+            if record.tokens_checksum is None and saved.tokens_checksum is not None:
+                record = replace(record, zone=saved.zone, tokens_checksum=saved.tokens_checksum)
+            repair = own.repair
+            if saved.repair is not None and saved.repair != own.repair:
+                repair = Repair(saved.repair.cause, version)  # a new request, because either may be the later one
+            if name in later.members:
+                members[name] = replace(record, replications=own.replications | saved.replications, repair=repair)
+            else:
+                departed[name] = replace(record, repair=repair)
+        return Roster(self.id, version, members, dict([*departed.items()][-MAX_DEPARTED:]))
+
+    def _knows(self, name: str, other: Roster) -> bool:
+        """Return whether this roster has every start and departure of ``name`` that ``other`` has."""
+        own, theirs = self.record(name), other.record(name)
+        if own is None or theirs is None:
+            return theirs is None
+        has_left_since = name in self.members and name in other.departed and theirs.descends_from(own)
+        return own.descends_from(theirs) and not has_left_since
+
+    def _changed_since(self, other: Roster) -> list[str]:
+        return [name for name in (*self.members, *self.departed) if not other._knows(name, self)]
 
     def _with_repairs(self, cause: str, is_affected: Callable[[RosterMember], bool] = lambda _: True) -> Roster:
         repair = Repair(cause, self.version)

@@ -70,9 +70,10 @@ def shard_indexes(
 
     ``instances`` must be in the order of ``topology``. A ``size`` of 0 or less selects the whole ring.
 
-    If ``lookback_from_ms`` is not given, the result is the write shard, which excludes read-only instances. If it is
-    given, the result is the read shard, which also contains every instance that has owned the tenant's data since that
-    time. A read shard may be larger than ``size``, and uneven across zones.
+    If ``lookback_from_ms`` is not given, the result is the write shard, which excludes read-only instances, and
+    has a substitute for each one that joins or leaves. If it is given, the result is the read shard, which also
+    contains every instance that has owned the tenant's data since that time. A read shard may be larger than ``size``,
+    and uneven across zones.
     """
 
     def is_usable(index: int) -> bool:
@@ -84,11 +85,12 @@ def shard_indexes(
         return instance.read_only_updated_ms == 0 or instance.read_only_updated_ms >= lookback_from_ms
 
     def extends(index: int) -> bool:
-        if lookback_from_ms is None:
-            return False
         instance = instances[index]
+        if lookback_from_ms is None:
+            return instance.is_bypassed
         return (
-            instance.read_only
+            instance.is_bypassed
+            or instance.read_only
             or instance.registered_ms >= lookback_from_ms
             or instance.read_only_updated_ms >= lookback_from_ms
         )

@@ -31,7 +31,7 @@ UNHEALTHY = "UNHEALTHY"
 #: The transitions that a running instance may make. Any other is a programming error.
 ALLOWED: MappingProxyType[InstanceState, frozenset[InstanceState]] = MappingProxyType(
     {
-        InstanceState.PENDING: frozenset({InstanceState.JOINING, InstanceState.ACTIVE}),
+        InstanceState.PENDING: frozenset({InstanceState.JOINING}),
         InstanceState.JOINING: frozenset({InstanceState.PENDING, InstanceState.ACTIVE}),
         InstanceState.ACTIVE: frozenset({InstanceState.LEAVING}),
         InstanceState.LEAVING: frozenset(),
@@ -74,9 +74,8 @@ _PENDING, _JOINING, _ACTIVE, _LEAVING = InstanceState
 #: Writes keep the full replication factor while an instance joins or leaves, which spreads series over more instances.
 WRITE = Operation("write", frozenset({_ACTIVE}), frozenset({_PENDING, _JOINING, _LEAVING}))
 
-#: A PENDING instance is readable because it may be taking over from a leaving instance. It may lack data, so the
-#: replica set is extended by another instance.
-READ = Operation("read", frozenset({_ACTIVE, _PENDING, _LEAVING}), frozenset({_PENDING, _JOINING}))
+#: An instance that joins with data counts as unavailable; see :meth:`ring.core.roster.Roster.absent`.
+READ = Operation("read", frozenset({_ACTIVE, _LEAVING}), frozenset({_PENDING, _JOINING}))
 
 #: The operation for counters and pages: an instance in any state is healthy while its heartbeat is fresh.
 REPORTING = Operation("reporting", frozenset(InstanceState), frozenset())

@@ -22,11 +22,12 @@ def main() -> int:
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "tests.settings")
     django.setup()
     logging.disable(logging.INFO)
-    from tests.support.ring.simulation.history import InvariantError, RingSimulation
+    from tests.support.ring.simulation.history import InvariantError
+    from tests.support.ring.simulation.operations import simulation_of
 
     counts = Counter(violations=0)
     for seed in range(options.seed, options.seed + options.histories):
-        simulation = RingSimulation(seed)
+        simulation = simulation_of(seed)
         try:
             simulation.run()
         except InvariantError as error:

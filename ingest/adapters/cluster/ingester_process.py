@@ -7,6 +7,7 @@ one at a time on a dedicated thread, and fast commands run directly in their tas
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -18,6 +19,7 @@ from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.ingester.service import Ingester, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
 from ingest.operations.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
+from ring.core.states import WRITE
 from ring.lifecycler import Lifecycler
 from ring.replica import SYNC_ERRORS
 
@@ -28,6 +30,7 @@ STORE_SECONDS = 10.0
 #: How long an ingester still accepts pushes after announcing its shutdown. Distributors are notified immediately. If
 #: the notification is lost, they detect the shutdown within two seconds.
 NOTICE_SECONDS = 2.5
+_POLL_SECONDS = 0.1
 
 
 class IngesterProcess:
@@ -42,8 +45,12 @@ class IngesterProcess:
         marker: ShutdownMarker,
         configured: ShutdownPlan,
         end_process: Callable[[], None],
+        drain_pushes: Callable[[], None],
     ) -> None:
-        """Create the process object. The callback ``end_process`` must start a warm shutdown and return immediately."""
+        """Create the process object. The callback ``end_process`` must start a warm shutdown and return immediately.
+
+        ``drain_pushes`` waits until the queued pushes are stored.
+        """
         self._ingester = ingester
         self._lifecycler = lifecycler
         self._runner = runner
@@ -51,6 +58,7 @@ class IngesterProcess:
         self._marker = marker
         self._configured = configured
         self._end_process = end_process
+        self._drain_pushes = drain_pushes
         self._unregister: bool | None = None
         self._leave_announced = False
         self._commands = ThreadPoolExecutor(1, thread_name_prefix="orders")
@@ -97,8 +105,24 @@ class IngesterProcess:
             self._leave_announced = True
             self._lifecycler.leave(STORE_SECONDS)
 
-    def stop(self) -> None:
-        """Finish pending work, then shut down.
+    def _finish_pushes(self) -> None:
+        """Store the pushes that distributors send until they learn that this ingester is leaving."""
+        self.announce_leaving()
+        until_seconds = time.monotonic() + NOTICE_SECONDS
+        with suppress(*SYNC_ERRORS):
+            while self._has_active_peer():
+                if time.monotonic() >= until_seconds:
+                    self._drain_pushes()
+                    return
+                time.sleep(_POLL_SECONDS)
+
+    def _has_active_peer(self) -> bool:
+        """Without one, pushes fail anyway. A stop of the whole cluster therefore does not wait."""
+        view, timeout_ms = self._lifecycler.store.load().view, self._lifecycler.config.rules.heartbeat_timeout_ms
+        return any(instance.is_healthy(WRITE, view.ring_ms, timeout_ms) for instance in view.ring)
+
+    def stop(self, close_queues: Callable[[], None]) -> None:
+        """Finish pending work, then shut down. Reads are served until ``close_queues`` is called, after leaving.
 
         The settings, the operator's overrides and the shutdown marker determine whether the ingester flushes and
         unregisters. If another process has taken the name, uploads everything and raises NameInUseError.
@@ -110,11 +134,13 @@ class IngesterProcess:
         if self._ingester.phase is Phase.LEFT:
             shipped = True
         elif fenced_by is not None:
+            close_queues()  # their messages are for the other process
             shipped = self._ingester.leave(flush=True)
         else:
-            self.announce_leaving()
+            self._finish_pushes()
             shipped = self._ingester.leave(plan.flush)
             self._finish(plan, shipped)
+        close_queues()
         self._ingester.close()
         self._status.close()
         self._runner.close()
@@ -222,8 +248,7 @@ class IngesterProcess:
         name = self._ingester.instance
         if self._ingester.phase is Phase.LEFT:
             return ActionResult(ActionOutcome.UNCHANGED, f"{name} has already left the ring and can be stopped.")
-        self.announce_leaving()
-        self._ending.wait(NOTICE_SECONDS)
+        self._finish_pushes()
         if not self._ingester.leave(flush=True):
             why = self._ingester.maintenance.last_error or "not everything was uploaded"
             return ActionResult(

@@ -1,4 +1,4 @@
-"""Connects an ingester to its :class:`~ring.replica.Replica`, and syncs the replica from a background thread."""
+"""Connects an ingester to its :class:`~ring.replica.Replica`, and syncs the replica from background threads."""
 
 from __future__ import annotations
 
@@ -59,9 +59,10 @@ class ReplicaRunner:
                 logged = reason
             check_shutdown()
             self._closing.wait(_CLAIM_POLL_SECONDS)
-        self._ingester.lease_problem = self.replica.why_not_serving
+        self._ingester.lease_problem = self.replica.why_not_reading
         self._thread = threading.Thread(target=self._run, args=(on_fenced,), name="replica", daemon=True)
         self._thread.start()
+        threading.Thread(target=self._run_archive, name="roster archive", daemon=True).start()
 
     def write(self, messages: Sequence[WriteMessage], needs_lease: bool = True) -> Sequence[AddressedAck]:
         return guarded_write(self.replica, self._ingester.write, messages, needs_lease)
@@ -81,6 +82,15 @@ class ReplicaRunner:
         except SYNC_ERRORS as error:
             return f"Redis cannot be reached: {error}"
         return "" if is_claimed else "Checking whether the previous process with this name is still running."
+
+    def _run_archive(self) -> None:
+        while not self._closing.wait(RENEW_SECONDS):
+            try:
+                self.replica.sync_archive()
+            except SYNC_ERRORS as error:  # the health check already reports outages of the database
+                log.debug("roster_not_archived", error=str(error))
+            except Exception:
+                log.exception("roster_archive_failed")
 
     def _run(self, on_fenced: Callable[[], None]) -> None:
         while not self._closing.wait(RENEW_SECONDS):

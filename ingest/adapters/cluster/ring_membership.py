@@ -24,6 +24,7 @@ from ring.core.shard_report import ShardReport, shard_report
 from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tenant_shards import read_shard, write_shard
 from ring.core.tokens import token_for
+from ring.errors import RingStoreError
 
 #: Number of cached replica sets, about 200 bytes each. The cache is cleared when it is full.
 MAX_PLACED = 16_384
@@ -148,7 +149,7 @@ class RingReaders:
     def read_set(self, tenant: str) -> ReadSet:
         """Return the instances that may have the tenant's data, split into readable instances and missing instances.
 
-        Joining instances have no data yet and are excluded. Raises UnavailableError if the ring is empty.
+        Joining instances are not read, and are missing if they have data. Raises UnavailableError if the ring is empty.
         """
         (snapshot, roster), now_ms = self._ring.membership(), self._ring.now_ms()
         rules = snapshot.rules
@@ -156,7 +157,7 @@ class RingReaders:
         if len(instances) < len(snapshot) and (displaced := roster.displaced(rules.replication)):
             names = displaced.union(instance.id for instance in instances)
             instances = tuple(instance for instance in snapshot.instances if instance.id in names)
-        members = [instance for instance in instances if instance.state is not InstanceState.JOINING]
+        members = [instance for instance in instances if instance.state in READ.healthy]
         if not members:
             raise UnavailableError("The ring has no ingester to query.")
         absent = roster.absent(snapshot.ring)
@@ -174,15 +175,26 @@ class RingReaders:
             zones=rules.failure_domains({member.id: member.zone for member in members} | absent),
             replication_factor=rules.replication_factor,
             required=roster.required(rules.replication),
-            incarnations={name: member.incarnation for name, member in roster.members.items()},
+            incarnations={name: member.incarnation for name, member in {**roster.departed, **roster.members}.items()},
             newer=partial(self._newer, tenant, snapshot, roster),
         )
+
+    def has_stopped(self, name: str) -> bool:
+        """Return whether an ingester has shut down, and its data is elsewhere. Raises redis.RedisError."""
+        snapshot = self._ring.snapshot
+        entry = snapshot.ring.get(name)
+        if entry is None:
+            return True
+        is_replaceable = entry.state is InstanceState.LEAVING and snapshot.rules.replication_factor > 1
+        return is_replaceable and not self._ring.store.has_lease(name)
 
     def _newer(self, tenant: str, snapshot: Snapshot, roster: Roster) -> ReadSet | None:
         try:
             self._ring.catch_up()
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
+        except RingStoreError as error:
+            raise UnavailableError(f"The ring cannot be read: {error}.") from error
         return None if self._ring.membership() == (snapshot, roster) else self.read_set(tenant)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:

@@ -67,6 +67,7 @@ class _Round:
     #: the name of each request includes the index of its label in this list
     labels: list[str] = field(default_factory=list)
     unanswered: dict[str, str] = field(default_factory=dict)  #: request names by label
+    stopped: set[str] = field(default_factory=set)  #: ingesters whose replies are no longer awaited
     unsent: list[Command] = field(default_factory=list)  #: sent together with the next wait for a reply
     blocks: dict[str, int] = field(default_factory=dict)  #: number of blocks that each slice reads, by label
     slice_series: SeriesCounter | None = None  #: set if there are slices
@@ -98,8 +99,17 @@ class _Round:
 class RedisSources:
     """Queries ingesters and block workers through their queues."""
 
-    def __init__(self, client: redis.Redis, queue_of: Callable[[str], str] = read_queue) -> None:
-        """Create the client. ``queue_of`` maps an ingester to its read queue."""
+    def __init__(
+        self,
+        client: redis.Redis,
+        queue_of: Callable[[str], str] = read_queue,
+        has_stopped: Callable[[str], bool] = lambda _: False,
+    ) -> None:
+        """Create the client. ``queue_of`` maps an ingester to its read queue.
+
+        A query stops waiting for an ingester once ``has_stopped`` returns True for it.
+        """
+        self._has_stopped = has_stopped
         self._client = client
         self._queue_of = queue_of
 
@@ -188,8 +198,14 @@ class RedisSources:
             found = fanout.line.ask(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
             if found is not None:
                 reply = _decoder.decode(found[1])
+                if reply.source in fanout.stopped:
+                    continue
                 fanout.unanswered.pop(reply.source, None)
                 return reply
+            for label in fanout.unanswered.keys() - fanout.stopped:
+                if _source_of(label) != BUCKET and self._has_stopped(label):
+                    fanout.stopped.add(label)
+                    return WireReply(label, "has shut down", b"")
             if left_seconds <= CANCEL_POLL_SECONDS:
                 return None
 

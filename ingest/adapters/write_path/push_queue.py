@@ -5,6 +5,7 @@ The messages are in Celery's task format, because ingesters up to version 0.5 ru
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -74,6 +75,8 @@ class PushQueue(QueueReader):
         self._before_acks = before_acks
         self._fetch_seconds = fetch_seconds
         self._pending_acks: Sequence[AddressedAck] = ()  #: sent with the next poll
+        self._is_draining = False
+        self._drained = threading.Event()
 
     def probe(self) -> None:
         """Check that the queue is readable, without dequeuing. A failure sets ``last_error``."""
@@ -88,6 +91,9 @@ class PushQueue(QueueReader):
         Raises redis.RedisError if Redis stays unavailable. This replica then misses the dequeued messages, but the
         other replicas have them.
         """
+        if self._is_draining and not self._execute(("LLEN", self._queue))[0]:
+            self._is_draining = False
+            self._drained.set()
         # RPOP also picks up a message that arrives just after BRPOP has timed out.
         first, more = self._execute(("BRPOP", self._queue, POLL_SECONDS), ("RPOP", self._queue, _MORE))
         taken = [*(first or ())[1:], *(more or ())]
@@ -105,6 +111,12 @@ class PushQueue(QueueReader):
                     [len(part) for message in fetched for part in message.payloads.values() if part is not None]
                 )
             self._pending_acks = self._write(group)
+
+    def drain(self, timeout_seconds: float) -> None:
+        """Wait until the queued messages are stored and acked. Returns at once if the queue is unreadable."""
+        self._is_draining = True
+        if not self.last_error:
+            self._drained.wait(timeout_seconds)
 
     def close(self) -> None:
         """Stop consuming. Dequeued messages are stored and acked before this returns."""

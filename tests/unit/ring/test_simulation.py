@@ -9,6 +9,7 @@ import pytest
 
 from ring.core.quorum import KeyTracker
 from tests.support.ring.simulation.history import InvariantError, RingSimulation
+from tests.support.ring.simulation.operations import simulation_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -21,7 +22,7 @@ BUGS = {
     "two processes share a name": ("ring.lease.NameLease._swap", lambda *_: None),
     "a restored disk is taken for intact": ("ring.replica.Replica.committed", lambda _: None),
     "a query trusts its cached ring": ("ring.client.RingClient.catch_up", lambda _: None),
-    "the roster is lost with Redis": ("ring.core.roster.Roster.merged", lambda roster, _: roster),
+    "the roster is lost with Redis": ("ring.core.roster.Roster.merged", lambda roster, *_, **__: roster),
     "forgetting starts no repair": (
         "ring.core.roster.Roster.after_forgetting",
         lambda roster, name: roster.without(name),
@@ -44,7 +45,7 @@ def without_ring_log(caplog: pytest.LogCaptureFixture) -> None:
 def play(seeds: range) -> Counter[str]:
     counts = Counter[str]()
     for seed in seeds:
-        simulation = RingSimulation(seed)
+        simulation = simulation_of(seed)
         simulation.run()
         counts += simulation.counts
     return counts

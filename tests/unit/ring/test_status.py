@@ -40,7 +40,7 @@ def test_each_instance_has_a_row_in_the_order_of_ids() -> None:
     ("state", "shown", "healthy", "writable", "readable"),
     [
         ("A", "ACTIVE", True, True, True),
-        ("P", "PENDING", True, False, True),
+        ("P", "PENDING", True, False, False),
         ("J", "JOINING", True, False, False),
         ("L", "LEAVING", True, False, True),
         ("S", "UNHEALTHY", False, False, False),

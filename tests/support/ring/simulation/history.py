@@ -4,10 +4,11 @@ Invariants:
 
 1. A successful query has every acknowledged profile of which a copy still exists, exactly once.
 2. Losing the disk of an ingester that "can be taken down" loses nothing.
-3. One process serves under each name, and a clone does not end an ingester that reaches Redis.
-4. After the faults, health returns to ``ok``. With three replicas, queries then survive the loss of any ingester.
+3. One process serves under each name, and a clone does not end an ingester that reaches Redis. Nothing else ends one.
+4. After the faults, health returns to ``ok`` without an operator. Queries then survive the loss of any ingester.
 
-The faults stay within the conditions in docs/explanation/guarantees.md.
+The faults stay within the conditions in docs/explanation/guarantees.md. For the invariants about availability, see
+:mod:`tests.support.ring.simulation.operations`.
 """
 
 from __future__ import annotations
@@ -24,8 +25,9 @@ from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ring.config import RingConfig
 from ring.core.quorum import QuorumOutcome
 from ring.core.shard_sizes import SizeChange
+from ring.errors import NameInUseError
 from tests.support.ring.simulation.ingester import PUSH_DEADLINE_SECONDS, Machine, SimulatedIngester
-from tests.support.ring.simulation.storage import Bucket, Disk, execute
+from tests.support.ring.simulation.storage import Archive, Bucket, Disk, execute
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
 from tests.support.ring.simulation.web import LOOKBACK_SECONDS, SimulatedWeb
 
@@ -40,11 +42,16 @@ class InvariantError(AssertionError):
 class RingSimulation:
     """One history."""
 
+    #: The probability that a message arrives, and that an ingester does its pending work in one tick.
+    diligence = 0.7
+
     def __init__(self, seed: int) -> None:
         self.seed, self.rng = seed, random.Random(seed)
         self.history: list[str] = []
         self.counts = Counter[str]()
-        self.redis, self.bucket = SimulatedRedis(), Bucket()
+        self.redis, self.bucket, self.archive = SimulatedRedis(), Bucket(), Archive()
+        self.stale_replica = self.redis.content.copy()
+        self.cloned: set[str] = set()
         self.operator = MemoryRingStore(self.redis)
         self.config = RingConfig(
             replication_factor=self.rng.choice((1, 3, 3, 3)),
@@ -61,23 +68,30 @@ class RingSimulation:
         self.acknowledged: set[int] = set()
         self.webs = [self._new_web(), self._new_web()]
         self._expected: set[int] = set()  # what the running query must return
-        self._undisturbed: set[SimulatedIngester] = set()  # served and reached Redis at their last tick
+        self._is_querying = self._is_disturbed = False
+        self._undisturbed: set[SimulatedIngester] = set()  # have served, and have reached Redis ever since
         # Swarm testing: with a few kinds of faults per history, their combinations occur far more often.
         self.faults = self.rng.sample(FAULTS, self.rng.randint(2, 6))
 
     def run(self) -> None:
         """Play the history. Raises InvariantError."""
+        self._start_cluster()
+        for _ in range(STEPS):
+            self.rng.choices((self.push, self.query, self.wait, self.fault, self.resume), (6, 4, 4, 5, 2))[0]()
+        self._check_recovery()
+
+    def _start_cluster(self) -> None:
         self._log(f"{self.config.rules.replication}, shard size {self.shard_sizes[0].size}")
         for number in range(self.rng.choice((self.config.replication_factor, 3, 4, 6))):
             self._add_machine(ZONES[number % 3])
         while not all(process.is_open for process in self._processes()):
             self._tick()
+        self._tick()
+        self._tick()
         self._tick(2 * LOOKBACK_SECONDS)  # so that read shards are no larger than write shards
+        self.stale_replica = self.redis.content.copy()
         for web in self.webs:
             web.refresh()
-        for _ in range(STEPS):
-            self.rng.choices((self.push, self.query, self.wait, self.fault, self.resume), (6, 4, 4, 5, 2))[0]()
-        self._check_recovery()
 
     # -------------------------------------------------------------------------------------------------- workload
 
@@ -86,16 +100,17 @@ class RingSimulation:
         if write := self.rng.choice(self.webs).push(profile):
             self._log(f"push {profile} to {' '.join(write.replicas.instances)}")
             self.in_flight.append((profile, write, self.redis.seconds() + PUSH_DEADLINE_SECONDS))
-            if self.rng.random() < 0.3:
+            if self.rng.random() > self.diligence:
                 self.redis.content.queues[self.rng.choice(write.replicas.instances)].clear()  # lost or expired
             self._deliver()
 
-    def query(self) -> bool:
+    def query(self, is_disturbed: bool = True) -> bool:
         """Check the first invariant, and return whether the query succeeded."""
         op, expected = self.rng.choice((ReadOp.MERGE, ReadOp.SAMPLES)), self._surviving()
         self._log(f"query {op}")
-        self._expected = expected
+        self._expected, self._is_querying, self._is_disturbed = expected, True, is_disturbed
         result = self.rng.choice(self.webs).query(op, self.rng.randrange(6))
+        self._is_querying = False
         self.counts["failed queries" if result is None else "complete queries"] += 1
         if result is None:
             return False
@@ -134,6 +149,13 @@ class RingSimulation:
         self.kill(machine)
         self._start(machine)
 
+    def terminate(self, machine: Machine) -> None:
+        if machine.process:
+            machine.process.terminate(flushes=self.rng.random() < 0.7)
+
+    def toggle_database(self, _: Machine) -> None:
+        self.archive.is_available = not self.archive.is_available
+
     def partition(self, machine: Machine) -> None:
         if machine.process:
             machine.process.store.is_connected = False
@@ -155,6 +177,7 @@ class RingSimulation:
         self._replace_disk(machine, machine.backup.copy())
 
     def clone(self, machine: Machine) -> None:
+        self.cloned.add(machine.name)
         disk = self.rng.choice((Disk(), machine.disk.copy()))
         self.machines.append(Machine(f"host{next(self._hosts)}", machine.name, machine.zone, disk))
         self._start(self.machines[-1])
@@ -163,9 +186,9 @@ class RingSimulation:
         self._add_machine(self.rng.choice(f"{ZONES}d"))
 
     def scale_down(self, machine: Machine) -> None:
-        process = machine.process
-        if len(self.machines) > 2 and process and process.is_open and process.stop(flushes=True):
-            self.machines.remove(machine)
+        if machine.process and sum(not other.is_retired for other in self.machines) > 2:
+            machine.is_retired = True
+            machine.process.terminate(flushes=True)
 
     def forget(self, machine: Machine) -> None:
         """Give up a machine, which may nevertheless return."""
@@ -200,27 +223,53 @@ class RingSimulation:
                 self.webs = [self.webs[1], self._new_web()]
             self._tick()
 
+    def fail_over(self, _: Machine) -> None:
+        """Replace Redis with an earlier state of itself. All connections break."""
+        if self._witness():
+            self.redis.content = self.stale_replica.copy()
+            for web in self.webs:
+                web.refresh()
+            if not self._is_querying:
+                self.query(is_disturbed=False)  # before any ingester has noticed
+            if self.rng.random() < 0.5:
+                self.webs = [self.webs[1], self._new_web()]
+            self._tick()
+
     def power_cut(self, machine: Machine) -> None:
         """End all processes and Redis. One disk may be replaced, and some machines stay off."""
         if not (witness := self._witness()):
             return
-        for other in self.machines:
-            self.kill(other)
-        self.redis.restart_empty()
-        self.webs = [self._new_web(), self._new_web()]
         if machine is not witness:
             machine.disk = self.rng.choice((machine.disk, machine.backup.copy(), Disk()))
             self.unreported_losses.add(machine.name)
-        for other in self.machines:
-            if other is witness or (other.name != witness.name and self.rng.random() < 0.7):
-                self._start(other)
+        self._start_anew(witness)
+
+    def stop_cluster(self, _: Machine) -> None:
+        """Stop the running ingesters in order, and then Redis. Some machines stay off."""
+        if witness := self._witness():
+            for process in sorted(self._processes(), key=lambda process: process.machine is witness):
+                if process.is_open:
+                    process.stop(flushes=True)
+            self._start_anew(witness)
+
+    def _start_anew(self, witness: Machine) -> None:
+        """Start with an empty Redis. ``witness`` has a current roster, and is needed if the database has none."""
+        needs_witness = self.archive.roster != self.redis.content.roster
+        self.redis.restart_empty()
+        self.webs = [self._new_web(), self._new_web()]
+        for machine in self.machines:
+            self.kill(machine)
+            if machine is witness if needs_witness and machine.name == witness.name else self.rng.random() < 0.7:
+                self._start(machine)
         self._tick()
 
     # -------------------------------------------------------------------------------------------------- recovery
 
     def _check_recovery(self) -> None:
         self._log("recovery")
-        self.faults, self.bucket.accepts_uploads = [], True
+        self.faults, self.bucket.accepts_uploads, self.archive.is_available = [], True, True
+        while any(process.is_stopping for process in self._processes()):
+            self._tick(10)
         self.config = replace(self.config, replication_factor=3)
         self.webs = [self._new_web()]
         by_name = {machine.name: machine for machine in self.machines}
@@ -234,13 +283,14 @@ class RingSimulation:
         for _ in range(30):
             self.resume()
             self._tick(10)
-            for name in self.redis.content.roster.members.keys() - {machine.name for machine in self.machines}:
-                self.operator.remove(name, "restored from an outdated copy of the roster")
             for machine in self.machines:
                 self.operator.set_read_only(machine.name, False, "")
-            is_running = all(machine.process and machine.process.is_open for machine in self.machines)
-            if is_running and not self.redis.content.roster.required(self.config.rules.replication):
+            entries, roster = self.redis.content.entries, self.redis.content.roster
+            active = {name for name, entry in entries.items() if entry.state == "ACTIVE"}
+            is_running = all(one.process and one.process.is_reachable and one.name in active for one in self.machines)
+            if is_running and not roster.required(self.config.rules.replication):
                 break
+        self.webs = [self._new_web()]
         health = judge(self.webs[0].health_facts())
         self._check(health.state is HealthState.OK and is_running, f"no recovery: {health.lines}")
         before, victim = self._surviving(), self.rng.choice(self.machines)
@@ -258,6 +308,9 @@ class RingSimulation:
         serving = [process.name for process in self._processes() if process.is_reachable]
         self._check(len(serving) == len(set(serving)), f"two of these processes share a name: {serving}")
         self._deliver()
+        self.redis.note_silence(self.config.silence_ms)
+        if self.rng.random() < 0.04:
+            self.stale_replica = self.redis.content.copy()
         if self.rng.random() < 0.3:
             self.rng.choice(self.webs).refresh()
             machine = self.rng.choice(self.machines)
@@ -265,15 +318,21 @@ class RingSimulation:
 
     def _tick_process(self, process: SimulatedIngester) -> None:
         was_undisturbed = process in self._undisturbed
-        process.tick()
+        try:
+            process.tick(self.diligence)
+        except NameInUseError:
+            self._check(process.name in self.cloned, f"{process.name} has exited, although it has no clone")
+            self._check(not was_undisturbed, f"a clone has ended {process.name}")
+        if process.has_left and process.machine.is_retired:
+            self.machines.remove(process.machine)
         is_running = process.machine.process is process
-        self._check(is_running or not was_undisturbed, f"a clone has ended {process.name}")
         if is_running and process.is_reachable:
             self._undisturbed.add(process)
             self.owners[process.name] = process.machine
             self.unreported_losses.discard(process.name)
         else:
-            self._undisturbed.discard(process)
+            if not process.store.is_connected:
+                self._undisturbed.discard(process)
             if is_running and process.has_name and self.owners.get(process.name) is not process.machine:
                 self.owners.pop(process.name, None)
 
@@ -281,7 +340,7 @@ class RingSimulation:
         """Let most ingesters consume their queues, and note the pushes that reach their quorum in time."""
         self.in_flight = [push for push in self.in_flight if self.redis.seconds() <= push[2]]
         for process in self._processes():
-            if process.is_reachable and self.rng.random() < 0.8:
+            if process.is_reachable and self.rng.random() < self.diligence:
                 for (reply_to, ack), web in itertools.product(process.consume(), self.webs):
                     if web.name == reply_to:
                         web.batcher.deliver(ack)
@@ -289,7 +348,7 @@ class RingSimulation:
 
     def _read(self, source: str, request: ReadRequest) -> ReadReply | str:
         """Deliver a read request. Sometimes the cluster changes first, in the middle of the query."""
-        if self.faults and self.rng.random() < 0.06:
+        if self.faults and self._is_disturbed and self.rng.random() < 0.06:
             self._log("during the query:")
             self.rng.choice((self.fault, self.fault, self.push))()
             self.wait()
@@ -300,13 +359,16 @@ class RingSimulation:
         if not consumers:
             return "no response"
         process = self.rng.choice(consumers)
-        return process.replica.why_not_serving() or execute(request, process.machine.disk.parts)
+        return process.replica.why_not_reading() or execute(request, process.machine.disk.parts)
 
     def _replace_disk(self, machine: Machine, disk: Disk) -> None:
         risk = stop_risks(self._new_web().health_facts()).get(machine.name)
         is_safe, before = risk == "" and not self.unreported_losses, self._surviving()
         machine.process, machine.disk = None, disk
         self._check(not is_safe or self._surviving() >= before, f"only {machine.name} had a profile, but could stop")
+        lost = before - self._surviving()  # a late hint may bring one back, but without any guarantee
+        self.acknowledged -= lost
+        self.in_flight = [push for push in self.in_flight if push[0] not in lost]
         self.unreported_losses.add(machine.name)
         if self.rng.random() < 0.8:
             self._start(machine)
@@ -335,7 +397,9 @@ class RingSimulation:
         self._start(self.machines[-1])
 
     def _start(self, machine: Machine) -> SimulatedIngester:
-        machine.process = machine.process or SimulatedIngester(machine, self.config, self.redis, self.bucket, self.rng)
+        if machine.process is None:
+            machine.is_retired = False
+            machine.process = SimulatedIngester(machine, self.config, self.redis, self.bucket, self.archive, self.rng)
         return machine.process
 
     def _new_web(self) -> SimulatedWeb:
@@ -369,4 +433,8 @@ FAULTS = (
     RingSimulation.change_shard_size,
     RingSimulation.empty_redis,
     RingSimulation.power_cut,
+    RingSimulation.terminate,
+    RingSimulation.toggle_database,
+    RingSimulation.fail_over,
+    RingSimulation.stop_cluster,
 )

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from ingest.adapters.cluster.ingester_process import NOTICE_SECONDS
 from ingest.adapters.cluster.replica_runner import guarded_write
 from ingest.ingester.committer import AddressedAck, Committer
 from ingest.profiles.record.acks import AckCode
@@ -15,7 +17,7 @@ from ring.errors import NameInUseError
 from ring.lease import LeaseHolder, NameLease
 from ring.lifecycler import Lifecycler, _ConflictError
 from ring.replica import SYNC_ERRORS, Replica
-from tests.support.ring.simulation.storage import Bucket, Disk, Part
+from tests.support.ring.simulation.storage import Archive, Bucket, Disk, Part
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
 
 PUSH_DEADLINE_SECONDS = 5.0
@@ -30,6 +32,8 @@ class Machine:
     zone: str
     disk: Disk = field(default_factory=Disk)
     backup: Disk = field(default_factory=Disk)
+    boots: int = 0  #: after a reboot, a process cannot prove that its predecessor has ended
+    is_retired: bool = False  #: it is removed once its process has left the ring
     process: SimulatedIngester | None = None
 
 
@@ -37,50 +41,83 @@ class SimulatedIngester:
     """Follows the order of :class:`ingest.adapters.cluster.ingester_process.IngesterProcess`."""
 
     def __init__(
-        self, machine: Machine, config: RingConfig, server: SimulatedRedis, bucket: Bucket, rng: random.Random
+        self,
+        machine: Machine,
+        config: RingConfig,
+        server: SimulatedRedis,
+        bucket: Bucket,
+        archive: Archive,
+        rng: random.Random,
     ) -> None:
         self.machine, self.name, self.config = machine, machine.name, config
         self._disk, self._bucket, self._rng = machine.disk, bucket, rng
         self.store = MemoryRingStore(server)
-        holder = LeaseHolder(self._new_id(), machine.host, pid=1, pid_namespace="", directory_lock=machine.host)
+        holder = LeaseHolder(self._new_id(), machine.host, 1, "", directory_lock=f"{machine.host} {machine.boots}")
         lease = NameLease(self.store, self.name, holder, server.seconds)
-        self.replica = Replica(self.store, config, lease, self._disk, self, PUSH_DEADLINE_SECONDS, server.seconds)
+        self.replica = Replica(
+            self.store, config, lease, self._disk, archive, self, PUSH_DEADLINE_SECONDS, server.seconds
+        )
         self._lifecycler = Lifecycler(server, config, self.name, self.name, machine.zone, (), rng, server.seconds)
         self._lifecycler.store, self._lifecycler.before_change = self.store, self.replica.sync
         self._lifecycler._file_tokens, self._lifecycler._save_tokens = self._disk.load_tokens, self._disk.save_tokens
         self._committer = Committer(self.name, self, on_commit=lambda codes: None, on_crash=lambda error: None)
         self.has_name = self.is_open = self._is_flush_requested = False
         self._replay_ticks = rng.choice((1, 1, 1, 4))
+        self._clock_seconds = server.seconds
+        self._is_in_doubt = self._flushes = self.has_left = False
+        self._drain_at_seconds = self._exit_at_seconds = math.inf
+
+    @property
+    def is_stopping(self) -> bool:
+        return self._exit_at_seconds < math.inf
 
     @property
     def is_reachable(self) -> bool:
-        return self.is_open and self.store.is_connected
+        return self.is_open and self.store.is_connected and not self._is_in_doubt
 
-    def tick(self) -> None:
-        """Let each background thread take one step."""
+    def tick(self, diligence: float) -> None:
+        """Let each background thread take one step. Raises NameInUseError if the process exits with it."""
         try:
             if not self.has_name:
                 self.has_name = self.replica.try_claim()
                 return
+            self._is_in_doubt = True
             self.replica.sync()
+            self._is_in_doubt = False
             self._replay_ticks -= 1
             if not self._replay_ticks:
                 self._open()
             if self.is_open:
                 self._advance_lifecycle()
+            self.replica.sync_archive()
         except NameInUseError:
             if self.is_open:
                 self.flush()
             self.machine.process = None
+            raise
         except SYNC_ERRORS:
             pass
-        if self._is_flush_requested and self._rng.random() < 0.6:
+        if self._is_flush_requested and self._rng.random() < diligence:
             self.flush()
+        if self._clock_seconds() >= self._drain_at_seconds:
+            self._committer.drain()
+        if self._clock_seconds() >= self._exit_at_seconds:
+            self.stop(self._flushes)
+
+    def terminate(self, flushes: bool) -> None:
+        """Handle SIGTERM. The ingester stays LEAVING for as long as its upload takes."""
+        if not self.is_open:
+            self.machine.process = None
+        elif not self.is_stopping:
+            self._flushes, self._drain_at_seconds = flushes, self._clock_seconds() + NOTICE_SECONDS
+            self._exit_at_seconds = self._drain_at_seconds + self._rng.choice((0, 4, 20))
+            self._lifecycler.leave(timeout_seconds=0)
+            with suppress(*SYNC_ERRORS):
+                self._advance_lifecycle()
 
     def stop(self, flushes: bool) -> bool:
-        """Shut down in order. Return whether the ingester has left the ring."""
+        """Finish an orderly shutdown at once. Return whether the ingester has left the ring."""
         self.machine.process = None
-        has_left = False
         with suppress(*SYNC_ERRORS):
             self._lifecycler.leave(timeout_seconds=0)
             self._advance_lifecycle()
@@ -90,9 +127,9 @@ class SimulatedIngester:
                 self.replica.leave()
                 self._lifecycler.finish(timeout_seconds=0)
                 self._advance_lifecycle()
-                has_left = True
+                self.has_left = True
         self.replica.release()
-        return has_left
+        return self.has_left
 
     def consume(self) -> Sequence[AddressedAck]:
         """Store the queued pushes and hints."""

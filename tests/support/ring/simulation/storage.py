@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from ingest.query_executor.messages import PartDigestReply, PartIdentitiesReply, ReadOp, ReadReply, ReadRequest
 from ring.core.roster import NO_ROSTER, Roster
+from ring.errors import RingStoreError
 
 SERIES = 4
 
@@ -47,6 +48,19 @@ class Disk:
 
     def save_commits(self, commits: int) -> None:
         self.commits = commits
+
+
+@dataclass
+class Archive:
+    """The roster's copy in the database."""
+
+    roster: Roster = NO_ROSTER
+    is_available: bool = True
+
+    def update(self, change: Callable[[Roster], Roster]) -> None:
+        if not self.is_available:
+            raise RingStoreError("the database is unavailable")
+        self.roster = change(self.roster)
 
 
 @dataclass

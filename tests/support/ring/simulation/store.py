@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -22,10 +23,17 @@ class RedisContent:
     epoch: str
     revision: int = 0
     entries: dict[str, Instance] = field(default_factory=dict)
+    silent: dict[str, int] = field(default_factory=dict)
     roster: Roster = NO_ROSTER
     leases: dict[str, bytes] = field(default_factory=dict)
     commits: dict[str, int] = field(default_factory=dict)
     queues: defaultdict[str, list[WriteMessage]] = field(default_factory=lambda: defaultdict(list))
+
+    def copy(self) -> RedisContent:
+        queues = defaultdict(list, {name: list(queue) for name, queue in self.queues.items()})
+        return replace(
+            self, entries=dict(self.entries), leases=dict(self.leases), commits=dict(self.commits), queues=queues
+        )
 
 
 class SimulatedRedis:
@@ -33,13 +41,23 @@ class SimulatedRedis:
 
     def __init__(self) -> None:
         self.now_ms = 1_800_000_000_000
-        self.content = RedisContent("0")
+        self.epochs = map(str, itertools.count())
+        self.restart_empty()
 
     def seconds(self) -> float:
         return self.now_ms / 1000
 
     def restart_empty(self) -> None:
-        self.content = RedisContent(str(int(self.content.epoch) + 1))
+        self.content = RedisContent(next(self.epochs))
+
+    def note_silence(self, silence_ms: int) -> None:
+        """Mark the instances without heartbeats, as the web processes do."""
+        content = self.content
+        silent = {
+            one.id: one.heartbeat_ms for one in content.entries.values() if not one.is_fresh(self.now_ms, silence_ms)
+        }
+        if silent != content.silent:
+            content.silent, content.revision = silent, content.revision + 1
 
     def register_script(self, script: str) -> None:
         """Let the constructors of the ring's classes accept this object as their client."""
@@ -61,7 +79,7 @@ class MemoryRingStore(RedisRingStore):
     def load(self) -> LoadedRing:
         content = self.content
         view = View(RingDesc(dict(content.entries)), self._server.now_ms, content.revision)
-        return LoadedRing(view, content.epoch, roster=content.roster)
+        return LoadedRing(view, content.epoch, silent=content.silent, roster=content.roster)
 
     def version(self) -> tuple[str, int]:
         return self.content.epoch, self.content.revision
@@ -94,9 +112,12 @@ class MemoryRingStore(RedisRingStore):
         self.content.revision += 1
         return self.content.entries.pop(instance_id, None) is not None
 
-    def update_roster(self, change: Callable[[Roster], Roster]) -> Roster:
+    def update_roster(self, change: Callable[[Roster], Roster], resets_ring: bool = False) -> Roster:
         content = self.content
         if (roster := change(content.roster)) != content.roster:
+            if resets_ring:
+                content = RedisContent(next(self._server.epochs), leases=content.leases, queues=content.queues)
+                self._server.content = content
             content.roster = replace(roster, version=roster.version + 1)
             content.revision += 1
         return content.roster
@@ -108,8 +129,8 @@ class MemoryRingStore(RedisRingStore):
         self.content.commits[instance_id] = max(commits, self.commits(instance_id) or 0)
 
     def swap_lease(self, instance_id: str, expected: bytes, lease: bytes) -> bytes | None:
-        stored = self.content.leases.get(instance_id)
-        if stored and stored != expected:
+        stored = self.content.leases.get(instance_id, b"")
+        if stored != expected:
             return stored
         self.content.leases[instance_id] = lease
         return None

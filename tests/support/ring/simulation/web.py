@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
 from ingest.distributor.batcher import Batcher, PushWait, Write
@@ -20,6 +21,7 @@ from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequ
 from ring.client import RingClient
 from ring.config import RingConfig
 from ring.core.shard_sizes import SizeChange, covering_size, size_at
+from ring.errors import RingStoreError
 from ring.replica import STALE_VIEW_SECONDS
 from tests.support.ring.simulation.storage import Bucket, series_of
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
@@ -52,8 +54,13 @@ class SimulatedWeb:
         self._fanout = QueryFanout(readers, self, self, 30, max_blocks=1000, minimized=MinimizedReads(self, 1))
 
     def refresh(self) -> None:
-        self._ring.refresh()
+        with suppress(RingStoreError):
+            self._ring.refresh()
         self._refreshed_seconds = self._server.seconds()
+
+    def poll(self) -> None:
+        if self._server.seconds() - self._refreshed_seconds > STALE_VIEW_SECONDS:
+            self.refresh()
 
     def health_facts(self) -> HealthFacts:
         self.refresh()
@@ -62,8 +69,7 @@ class SimulatedWeb:
 
     def push(self, profile: int) -> Write | None:
         """Send a profile. Only a distributor's view of the ring has a maximum age; a querier's does not."""
-        if self._server.seconds() - self._refreshed_seconds > STALE_VIEW_SECONDS:
-            self.refresh()
+        self.poll()
         [replicas] = self._placement.replica_sets(TENANT, [f"series {series_of(profile)}"])
         if not isinstance(replicas, ReplicaSet):
             return None

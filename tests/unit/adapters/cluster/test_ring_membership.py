@@ -147,7 +147,7 @@ def test_placement_fails_with_a_reason_until_settings_are_loaded() -> None:
         pytest.param("ASA", ["i0", "i2"], ["i1"], id="one is silent"),
         pytest.param("AJA", ["i0", "i2"], [], id="one is joining and has nothing yet"),
         pytest.param("ALA", ["i0", "i1", "i2"], [], id="one is leaving and has its data still"),
-        pytest.param("APA", ["i0", "i1", "i2"], [], id="one is pending after a restart"),
+        pytest.param("APA", ["i0", "i2"], [], id="one is pending after a restart"),
     ],
 )
 def test_queried_and_missing_ingesters(states: str, queried: list[str], missing: list[str]) -> None:

@@ -22,7 +22,7 @@ OPERATIONS = {"W": WRITE, "R": READ, "Rep": REPORTING}
         pytest.param("A", 60, {"W", "R", "Rep"}, id="exactly at the timeout it is still fresh"),
         pytest.param("A", 60.001, set(), id="a millisecond later it serves nothing"),
         pytest.param("A", 90, set(), id="active but silent serves nothing"),
-        pytest.param("P", 30, {"R", "Rep"}, id="pending is readable"),
+        pytest.param("P", 30, {"Rep"}, id="pending is not readable"),
         pytest.param("J", 30, {"Rep"}, id="joining only counts"),
         pytest.param("L", 30, {"R", "Rep"}, id="leaving is readable"),
         pytest.param("L", 90, set(), id="leaving and silent serves nothing"),
@@ -56,7 +56,7 @@ def test_only_the_listed_state_transitions_are_allowed() -> None:
         with suppress(IllegalTransitionError):
             assert step(before, after) is after
             allowed.add((before.value[0], after.value[0]))
-    assert allowed == {("P", "J"), ("J", "P"), ("J", "A"), ("P", "A"), ("A", "L")}
+    assert allowed == {("P", "J"), ("J", "P"), ("J", "A"), ("A", "L")}
     assert set(ALLOWED) == set(InstanceState)
 
 

@@ -16,7 +16,7 @@ from tests.support.ring.rings import NOW_MS, instance
 
 RNG = random.Random(1)
 TIMEOUT_MS = 5000
-A, P = InstanceState.ACTIVE, InstanceState.PENDING
+A, J, P = InstanceState.ACTIVE, InstanceState.JOINING, InstanceState.PENDING
 
 
 def waiting(joins_after: str = "i-1", **fields: object) -> Membership:
@@ -64,7 +64,7 @@ def test_an_id_without_a_number_has_none() -> None:
 def test_instance_joins_once_its_predecessor_has_tokens(others: list[Instance], joined: bool) -> None:
     assert has_joined(RingDesc.of(others), "i-1") is joined
     after = looked(waiting(), 1000, *others)
-    assert after.state is (A if joined else P)
+    assert after.state is (J if joined else P)
     assert broken_invariants(after) == []
     if not joined:
         assert after.due_ms() == 1000 + CAN_JOIN_PAUSE_MS, "it looks again of its own accord"
@@ -76,7 +76,7 @@ def test_out_of_order_instance_joins_only_after_the_timeout() -> None:
         assert membership.due_ms() is not None
         clock_ms = membership.due_ms() or 0
         membership = looked(membership, clock_ms)
-    assert membership.state is A
+    assert membership.state is J
     assert clock_ms == 1000 + TIMEOUT_MS
 
 
@@ -84,11 +84,11 @@ def test_the_wait_begins_when_the_wait_before_joining_is_over() -> None:
     membership = waiting(join_after_ms=2000)
     assert looked(membership, 2999) == membership
     assert looked(membership, 2999 + TIMEOUT_MS).state is P
-    assert looked(membership, 3000 + TIMEOUT_MS).state is A
+    assert looked(membership, 3000 + TIMEOUT_MS).state is J
 
 
 def test_instance_without_a_predecessor_does_not_wait() -> None:
-    assert looked(waiting(joins_after=""), 1000).state is A
+    assert looked(waiting(joins_after=""), 1000).state is J
 
 
 def test_instance_that_leaves_while_waiting_never_joins() -> None:

@@ -112,8 +112,10 @@ class TestJoin:
     def pending(self, **fields: object) -> Membership:
         return lifecycle.start(plan(**fields), view(), (), 1000, RNG).membership
 
-    def test_instance_without_waits_is_active_at_the_first_poll(self) -> None:
-        before = self.pending()
+    def test_instance_without_waits_passes_through_joining_at_once(self) -> None:
+        pending = self.pending()
+        before = lifecycle.poll(pending, view(pending.entry), 1000, RNG).membership
+        assert (before.state, before.due_ms()) == (J, 1000)
         step = lifecycle.poll(before, view(before.entry), 1000, RNG)
         assert step.membership.state is A
         assert len(step.membership.entry.tokens) == 4
@@ -125,14 +127,14 @@ class TestJoin:
         before = self.pending(join_after_ms=500)
         assert before.due_ms() == 1500
         assert lifecycle.poll(before, view(before.entry), 1499, RNG) == Step(before)
-        assert lifecycle.poll(before, view(before.entry), 1500, RNG).membership.state is A
+        assert lifecycle.poll(before, view(before.entry), 1500, RNG).membership.state is J
 
-    @pytest.mark.parametrize(("state", "registered"), [("J", 5), ("L", 5)])
+    @pytest.mark.parametrize(("state", "registered"), [("J", NOW_MS), ("L", 5)])
     def test_beside_another_instance_the_own_tokens_are_kept(self, state: str, registered: int) -> None:
         other = instance("other", (2, 3))
-        found = mine((1, 4), state, registered_ms=registered)
+        found = mine((1, 4), state, registered_ms=5)
         membership = lifecycle.start(plan(tokens_per_instance=2), view(found, other), (), 0, RNG).membership
-        if membership.state is P:
+        for _ in range(2):
             membership = lifecycle.poll(membership, view(membership.entry, other), 0, RNG).membership
         assert membership.entry.state is A
         assert membership.entry.tokens == (1, 4)
@@ -207,15 +209,25 @@ class TestHeartbeat:
         done = lifecycle.poll(before, view(before.entry), 0, RNG).membership
         after = lifecycle.beat(before, done.entry, NOW_MS, 0)
         assert published(after) == []
-        assert after.membership.state is A
+        assert after.membership.state is J
         assert broken_invariants(after.membership) == []
+
+    @pytest.mark.parametrize(
+        "earlier", [{"state": L}, {"registered_ms": 1}, {"read_only": False, "read_only_updated_ms": 0}]
+    )
+    def test_an_entry_of_an_outdated_redis_is_replaced_and_not_adopted(self, earlier: dict[str, object]) -> None:
+        entry = mine((1, 2), "A", registered_ms=5, read_only=True, read_only_updated_ms=7)
+        before = replace(self.active(), entry=entry)
+        after = lifecycle.beat(before, replace(entry, **earlier), NOW_MS, 0)
+        assert published(after)[0].entry == after.membership.entry == entry
 
 
 class TestLeave:
     def test_active_instance_announces_leaving_and_keeps_its_tokens(self) -> None:
         before = TestHeartbeat().active()
         step = lifecycle.leave(before, before.entry, NOW_MS)
-        assert published(step)[0].entry == replace(before.entry, state=L)
+        bypassed = replace(before.entry, is_bypassed=True, read_only_updated_ms=NOW_MS, flag_changed_ms=0)
+        assert published(step)[0].entry == replace(bypassed, state=L)
         again = lifecycle.leave(step.membership, step.membership.entry, NOW_MS)
         assert again.instructions == (), "saying it twice changes nothing"
 

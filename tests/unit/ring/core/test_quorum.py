@@ -66,18 +66,18 @@ def test_three_replicas(outcomes: tuple[str, ...], acks_needed: int, verdict: Qu
 
 @pytest.mark.parametrize("factor", [1, 2, 3, 4, 5])
 @pytest.mark.parametrize("extended", [0, 1, 2], ids=lambda extended: f"extended by {extended}")
-def test_with_every_factor_and_extended_set_a_success_needs_a_majority_of_the_set_in_every_order(
+def test_with_every_factor_and_extended_set_a_success_needs_a_majority_of_the_factor_in_every_order(
     factor: int, extended: int
 ) -> None:
     size = factor + extended
-    majority = size // 2 + 1
+    majority = factor // 2 + 1
     walked = [instance(f"i{number}") for number in range(size)]
-    for healthy in range(size + 1):
+    for healthy in range(factor + 1):
         found = quorum_set(walked, [number < healthy for number in range(size)], factor, False)
         assert isinstance(found, RingRejection) == (healthy < majority)
         if isinstance(found, RingRejection):
             continue
-        assert found.min_success == min_success(factor, size) == majority
+        assert found.min_success == min_success(factor) == majority
         for outcomes in product((OK, CLIENT, SERVER), repeat=healthy):
             verdict = feed(KeyTracker(healthy, found.max_errors), outcomes)[-1]
             assert (verdict is QuorumOutcome.OK) == (outcomes.count(OK) >= majority), outcomes
