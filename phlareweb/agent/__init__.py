@@ -98,11 +98,13 @@ class call:
         if not isinstance(name, str):
             raise TypeError(f'agent.call needs a name, as in @agent.call("import"), but got {name!r}')
         self._name = str.__str__(name)
+        caller = sys._getframe(1)
+        self._author = caller.f_code, str(caller.f_globals.get("__name__"))
         self._calls: list[Call | None] = []
 
     def __enter__(self) -> None:
         profiler = _profiler()
-        self._calls.append(profiler.begin_call((("task", self._name),)) if profiler else None)
+        self._calls.append(profiler.begin_task(self._name, self._author) if profiler else None)
 
     def __exit__(self, *error: object) -> None:
         if running := self._calls.pop():
@@ -114,7 +116,12 @@ class call:
         """Count each call of ``function``."""
         from phlareweb.agent.scopes import scoped
 
-        return scoped(function, lambda *_: call(self._name))  # type: ignore[return-value]
+        return scoped(function, self._copy)  # type: ignore[return-value]
+
+    def _copy(self, *_arguments: object) -> call:
+        copy = call(self._name)
+        copy._author = self._author
+        return copy
 
     def _suspend(self) -> None:
         if running := self._calls[-1]:

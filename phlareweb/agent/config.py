@@ -65,6 +65,7 @@ class AgentConfig:
     source: bool = False  #: send the source text of hot functions
     sql: bool = False  #: send SQL statements, without their literals
     outgoing: bool = True  #: count outgoing calls by destination
+    free_text: bool = True  #: send strings that the program builds at run time
     queue_time: bool = True  #: measure the time in queues, and stamp tasks for it
     packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
     lock_label: LockLabel = LockLabel.OPERATION
@@ -104,6 +105,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         **custom,
     }
     otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip() if naming(env) is Naming.PROGRAM else ""
+    free_text = env.env_bool("PHLARE_AGENT_FREE_TEXT", True)
     return AgentConfig(
         url=url,
         application=env.env_text("PHLARE_AGENT_APPLICATION") or otel_service or application,
@@ -112,9 +114,10 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         labels=tuple((name, value) for name, value in labels.items() if value),
         clock=Clock(env.env_choice("PHLARE_AGENT_CLOCK", Clock.CPU, list(Clock))),
         memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
-        source=env.env_bool("PHLARE_AGENT_SOURCE", False),
-        sql=env.env_bool("PHLARE_AGENT_SQL", False),
-        outgoing=env.env_bool("PHLARE_AGENT_OUTGOING", True),
+        source=env.env_bool("PHLARE_AGENT_SOURCE", False) and free_text,
+        sql=env.env_bool("PHLARE_AGENT_SQL", False) and free_text,
+        outgoing=env.env_bool("PHLARE_AGENT_OUTGOING", True) and free_text,
+        free_text=free_text,
         queue_time=env.env_bool("PHLARE_AGENT_QUEUE_TIME", True),
         packages=_packages(env),
         lock_label=LockLabel(env.env_choice("PHLARE_AGENT_LOCK_LABEL", LockLabel.OPERATION, list(LockLabel))),

@@ -9,9 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextvars import ContextVar
+from functools import lru_cache
 
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.delivery.packages import is_library_file
+from phlareweb.agent.delivery.profiles import LabelPairs, Stack
+from phlareweb.agent.redaction import MAX_NAME_LENGTH, PLACEHOLDER, TextPolicy, without_secrets
 
 #: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
 MAX_LABEL_SETS = 1000
@@ -23,6 +26,7 @@ OTHER_NAME = "[other]"
 #: Marks a call that lasts as long as its client stays, so that its duration is not a latency.
 STREAM = ("call_kind", "stream")
 
+WORD = r"[^\W\d_]+"
 _ID = re.compile(
     r"""(?<![0-9a-z]) (?: [0-9a-f]{8} (?:[-_][0-9a-f]{4}){3} [-_][0-9a-f]{12}  # a UUID
                         | 0x[0-9a-f]+ | [0-9a-f]{8,} | (?=[a-f]*[0-9]) [0-9a-f]{6,}  # an address or a hash
@@ -31,12 +35,27 @@ _ID = re.compile(
         | [0-9]+""",
     re.IGNORECASE | re.VERBOSE | re.ASCII,
 )
-_MAX_NAME_LENGTH = 1024
 
 
+@lru_cache(maxsize=256)
 def without_numbers(name: str) -> str:
-    """Return the name of a thread or task as a label value, with ``_`` for each number, UUID or similar id."""
-    return _ID.sub("_", name[:_MAX_NAME_LENGTH])
+    """Return the name of a thread or task as a label value, without secrets, and with ``_`` for each id."""
+    return _ID.sub("_", without_secrets(name)[:MAX_NAME_LENGTH])
+
+
+def suspended_task_name(name: str, noted: str, stack: Stack, policy: TextPolicy) -> str:
+    """Return the label value for the name of a suspended task, given the one that is ``noted`` in its context.
+
+    Not every way of naming a task has a hook that finds the name's author (``names.py``). The task's outermost
+    coroutine then stands for it.
+    """
+    name = without_numbers(name)
+    if name in (noted, "Task-_", "Greenlet-_"):
+        return name
+    if PLACEHOLDER in noted and {*re.findall(WORD, noted)} <= {*re.findall(WORD, name)}:
+        return noted
+    is_own = policy.has_free_text and stack and not is_library_file(stack[-1][1], policy.packages)
+    return name if is_own else noted or PLACEHOLDER
 
 
 def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:

@@ -9,6 +9,7 @@ from functools import lru_cache
 from types import CodeType
 
 from phlareweb.agent.native_ids import DefinitionIds
+from phlareweb.agent.stacks import code_frame
 
 _ids = DefinitionIds(1000, "more than {} lines create locks: further locks are named after the line that uses them")
 
@@ -19,7 +20,7 @@ def creation_site() -> int:
     while frame.f_globals is vars(threading) and frame.f_back is not None:
         frame = frame.f_back
     code = frame.f_code
-    return _ids[f"{code.co_filename.rpartition('/')[2]}:{frame.f_lineno}{_variable(code, frame.f_lasti)}"]
+    return _ids[f"{code_frame(code, 0)[1].rpartition('/')[2]}:{frame.f_lineno}{_variable(code, frame.f_lasti)}"]
 
 
 @lru_cache(maxsize=1024)

@@ -22,6 +22,7 @@ from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
 from phlareweb.agent.layout import LAYOUTS
 from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.names import thread_label
 from phlareweb.agent.native_hooks import install_hooks
 from phlareweb.agent.native_ids import DefinitionIds, describe_labels, describe_templates, serialized
 from phlareweb.agent.queries import awaiting
@@ -163,7 +164,7 @@ class NativeRecorder(Recorder):
             close(descriptor)
         for thread in threading.enumerate():
             if thread.native_id:
-                _native.name_thread(thread.native_id, thread.name)
+                _native.name_thread(thread.native_id, thread_label(thread))
         # In a fork, `threading` may still have the id of the parent's thread.
         _native.name_thread(threading.get_native_id(), "MainThread")
 

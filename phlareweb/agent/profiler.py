@@ -25,7 +25,9 @@ from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.names import Caller, constant_name, hook_thread_pools, hook_threads, thread_label
 from phlareweb.agent.recorder import QueryCounter, Recorder
+from phlareweb.agent.redaction import PLACEHOLDER, policy, without_secrets
 from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
@@ -56,6 +58,9 @@ class ProcessProfiler:
         self._has_started = False
         self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
         atexit.register(self._exit)  # early, so that it runs last
+        policy.has_free_text, policy.packages = config.free_text, config.packages
+        hook_threads()
+        self.import_hooks.register("concurrent.futures.thread", hook_thread_pools)
         self.import_hooks.register("asyncio", self._hook_asyncio)
         self.import_hooks.register("uvloop", lambda uvloop: self.links.hook_loop(uvloop.Loop))
         self.import_hooks.register("gevent", self._tasks.hook_gevent)
@@ -100,7 +105,14 @@ class ProcessProfiler:
         """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
         if self._recorder is None or not self._recorder.ensure_thread():
             self.ensure_started()
+        if not self.config.free_text:
+            pairs = tuple([(name, PLACEHOLDER) for name, _ in pairs])
         return self.swap_labels(current.get().extended(pairs))
+
+    def begin_task(self, name: str, author: Caller) -> Call:
+        """Begin a call that the program has named itself, in the function ``author``."""
+        name = without_secrets(name) if self.config.free_text else constant_name(name, author)
+        return self.begin_call((("task", name),))
 
     def swap_labels(self, labels: ActiveLabels) -> ActiveLabels:
         """Set the labels of the current context, and return the previous ones.
@@ -233,7 +245,7 @@ class ProcessProfiler:
 
         def add_thread(_result: None, thread: threading.Thread) -> None:
             if self._has_started:
-                recorder.add_thread(thread.name)
+                recorder.add_thread(thread_label(thread))
 
         # The children of multiprocessing, Celery and RQ end this way, without running `atexit`.
         wrap(os, "_exit", before=before_hard_exit)

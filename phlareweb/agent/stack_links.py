@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.stand_ins import CallableStandIn
 from phlareweb.agent.wrapping import Assignment, Scope, wrap
 
 #: Links are nested at most this deeply, or tasks that start their successors would have endless stacks.
@@ -49,4 +50,5 @@ class StackLinks:
     def job(self, call: Call, function: Callable[..., Any]) -> Callable[..., Any]:
         """Return ``function`` as a part of ``call``, for another thread to run on behalf of the current stack."""
         link = self.capture_link()
-        return partial(call.run, function) if link is None else partial(self.run_linked, link, call.run, function)
+        run = partial(call.run, function) if link is None else partial(self.run_linked, link, call.run, function)
+        return CallableStandIn(function, run)

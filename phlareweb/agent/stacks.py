@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from types import FrameType
+from types import CodeType, FrameType
 
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.redaction import policy, public_code
 from phlareweb.agent.schemas import MAX_FRAMES, ROOT_FRAMES, TRUNCATED
 from phlareweb.agent.template_frames import template_frame
 
@@ -14,7 +15,12 @@ def frame_of(frame: FrameType, line: int | None = None) -> Frame:
     """Return the function, file and line of a frame. ``line`` replaces the frame's current line."""
     code = frame.f_code
     line = line or frame.f_lineno or code.co_firstlineno
-    return template_frame(frame, line) or (code.co_qualname, code.co_filename, line)
+    return template_frame(frame, line) or code_frame(code, line)
+
+
+def code_frame(code: CodeType, line: int) -> Frame:
+    """Return the frame of a line of Python code."""
+    return *public_code(code.co_qualname, code.co_filename, policy.has_free_text), line
 
 
 def stack_of(frame: FrameType | None) -> Stack:

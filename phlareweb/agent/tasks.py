@@ -12,6 +12,7 @@ from weakref import WeakSet
 from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.labels import NO_LABELS, current
 from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.names import public_name
 from phlareweb.agent.wrapping import Assignment, Scope, wrap
 
 
@@ -50,19 +51,19 @@ class TaskNames:
     def _name_task(self, *, name: object) -> Scope | None:
         if self._loops.need_discovery:
             self._loops.discover()
-        return Assignment(current, current.get().for_task(name)) if type(name) is str else None
+        return Assignment(current, current.get().for_task(public_name(name))) if type(name) is str else None
 
 
 def _name_of_greenlet(greenlet: Any) -> str:
     """Return a greenlet's name without reading its ``name`` property, which would assign a number as a side effect."""
-    return str(vars(greenlet).get("name", "Greenlet-_"))
+    return public_name(str(vars(greenlet)["name"])) if "name" in vars(greenlet) else "Greenlet-_"
 
 
 def follow_rename(task: Any) -> None:
     """Store the new name of an asyncio task in its context."""
     context = next(one for one in gc.get_referents(task) if type(one) is Context)  # 3.11 has no Task.get_context
     labels = context.get(current, NO_LABELS)
-    if (renamed := labels.for_task(task.get_name())) is labels:
+    if (renamed := labels.for_task(public_name(task.get_name()))) is labels:
         return
     asyncio = sys.modules["asyncio"]
     if asyncio._get_running_loop() is not None and asyncio.current_task() is task:

@@ -15,6 +15,7 @@ from weakref import ref
 
 from phlareweb.agent.delivery.profiles import Frame
 from phlareweb.agent.errors import suppress_own
+from phlareweb.agent.redaction import policy, public_code
 
 #: Pairs of a line of generated code and the template's line from there on, in ascending order.
 LineMap = tuple[tuple[int, int], ...]
@@ -72,7 +73,8 @@ def frame_in(part: TemplatePart, python_line: int) -> Frame:
 
 
 def _register(owner: object, name: str, path: str, lines: int | LineMap) -> None:
-    part = (str.__str__(name), str.__str__(path), lines)  # marshal rejects subclasses, such as Django's SafeString
+    # marshal rejects subclasses, such as Django's SafeString.
+    part = (*public_code(str.__str__(name), str.__str__(path), policy.has_free_text), lines)
     parts[id(owner)] = part, ref(owner, partial(parts.pop, id(owner)))
     for observer in observers:
         observer(owner, part)

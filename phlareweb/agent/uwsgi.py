@@ -6,12 +6,19 @@ profiled. Each worker starts its profiler in uWSGI's post-fork hook, or else on 
 
 from __future__ import annotations
 
+import os
 import sys
 from importlib import import_module
+from types import ModuleType
 from typing import Any
 
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.schemas import WEB_POOL
+
+
+def _is_embedded_in_uwsgi() -> bool:
+    """uWSGI sets this variable. Its child processes inherit it, but only an embedded Python has no command line."""
+    return "UWSGI_ORIGINAL_PROC_NAME" in os.environ and not sys.orig_argv
 
 
 def defer_to_workers(profiler: ProcessProfiler) -> bool:
@@ -43,11 +50,15 @@ def defer_to_workers(profiler: ProcessProfiler) -> bool:
 
     # Its `postfork` decorator replaces the hook.
     profiler.import_hooks.register("uwsgidecorators", lambda module: module.postfork(start_worker))
-    if "uwsgi" not in sys.builtin_module_names and "pyuwsgi" not in sys.modules:
+    if "uwsgi" not in sys.builtin_module_names and _is_embedded_in_uwsgi():
+        # Before Python 3.12, uWSGI adds its module after the interpreter has started. It fills one that exists.
+        sys.modules.setdefault("uwsgi", ModuleType("uwsgi"))
+    elif "uwsgi" not in sys.builtin_module_names and "pyuwsgi" not in sys.modules:
         profiler.import_hooks.register("pyuwsgi", on_pyuwsgi)
         return False
     uwsgi = import_module("uwsgi")
     if hasattr(uwsgi, "worker_id") and uwsgi.worker_id() > 0:
+        start_worker()  # with `lazy-apps`, the fork is over
         return False
     hook_workers(uwsgi)
     return True

@@ -34,6 +34,7 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.queries import operation_samples, outcome_samples
+from phlareweb.agent.redaction import TextPolicy
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
 
@@ -50,10 +51,11 @@ class EventAggregator:
     def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget) -> None:
         """The workers of a service share ``budget``."""
         self._budget = budget
-        self._settings, self._decoder = settings, EventDecoder()
+        self._settings, self._decoder = settings, EventDecoder(settings.has_free_text)
         self._definitions = self._decoder.definitions
         self._calls = CallLedger(self._definitions, random_bytes, budget)
-        self._labeller = SampleLabeller(self._definitions, self._calls)
+        policy = TextPolicy(settings.has_free_text, settings.packages)
+        self._labeller = SampleLabeller(self._definitions, self._calls, policy)
         self._callers, self._cpu = CallerFinder(), CpuAttribution(self._labeller.thread_names, settings.cpu_period_ns)
         self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished

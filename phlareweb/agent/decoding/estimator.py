@@ -78,19 +78,26 @@ class WeightQueue:
         self._weights: deque[tuple[SampleKey, int, int]] = deque()  #: each with the time of its upload
 
     def add(self, sampled: Samples, profile: Samples, now_ns: int) -> None:
-        """Queue the weights of samples, and add their counts to ``profile``."""
+        """Queue the weights of samples, and add their counts to ``profile``.
+
+        They are rotated by an arbitrary weight, so that each stack is equally likely to be left uncovered.
+        """
+        cut_ns, before, after = now_ns % (total_weight(sampled) or 1), [], []
         for key, (weight_ns, count) in sampled.items():
             add_sample(profile, key, 0, count)
-            self._weights.append((key, weight_ns, now_ns))
+            before.append((key, first_ns := min(weight_ns, cut_ns), now_ns))
+            after.append((key, weight_ns - first_ns, now_ns))
+            cut_ns -= first_ns
+        self._weights += [part for part in after + before if part[1]]
 
     def cover(self, time_ns: int, profile: Samples) -> int:
-        """Move up to ``time_ns`` of weight to ``profile``. Return the time that is left without a stack."""
+        """Move up to ``time_ns`` of the newest weight to ``profile``. Return the time that is left without a stack."""
         while time_ns and self._weights:
-            key, weight_ns, added_ns = self._weights.popleft()
+            key, weight_ns, added_ns = self._weights.pop()
             add_sample(profile, key, used_ns := min(weight_ns, time_ns), 0)
             time_ns -= used_ns
             if weight_ns > used_ns:
-                self._weights.appendleft((key, weight_ns - used_ns, added_ns))
+                self._weights.append((key, weight_ns - used_ns, added_ns))
         return time_ns
 
     def expire(self, until_ns: int, surplus: Samples) -> None:

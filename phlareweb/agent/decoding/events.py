@@ -108,12 +108,13 @@ class Interval:
 class EventDecoder:
     """Decodes the log of one process, from its beginning."""
 
-    def __init__(self) -> None:
+    def __init__(self, has_free_text: bool = True) -> None:
+        self._has_free_text = has_free_text
         self.definitions: dict[int, Any] = {0: ()}
         self.current = Interval()  #: has not ended yet
         self.crash: SamplerEvent | None = None
         self._sites: OrderedDict[int, Stack] = OrderedDict()
-        self._symbols = SymbolTable(self.definitions, self._sites)
+        self._symbols = SymbolTable(self.definitions, self._sites, self._has_free_text)
         self._texts: list[tuple[bytes, int]] = []
         self._name = ""
         self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
@@ -190,7 +191,7 @@ class EventDecoder:
             if len(self._sites) > _MAX_SITES:
                 self._sites.popitem(last=False)
         elif kind == RESET:
-            self._symbols = SymbolTable(self.definitions, self._sites)
+            self._symbols = SymbolTable(self.definitions, self._sites, self._has_free_text)
 
     def _add_event(self, header: Header, payload: bytes) -> None:
         kind, thread, span = header[KIND], header[THREAD], NO_SPAN

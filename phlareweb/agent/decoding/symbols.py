@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.redaction import public_code
 from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, WORKER_THREAD
 from phlareweb.agent.stack_links import TASK_STARTER
 from phlareweb.agent.stacks import cut
@@ -53,9 +54,9 @@ def is_profiler_frame(frame: Frame) -> bool:
 class SymbolTable(dict[int, Frame | None]):
     """Maps the locations that ``native/stacks.c`` describes to frames, or to None for the profiler's own frames."""
 
-    def __init__(self, definitions: Mapping[int, Any], sites: Mapping[int, Stack]) -> None:
+    def __init__(self, definitions: Mapping[int, Any], sites: Mapping[int, Stack], has_free_text: bool) -> None:
         self.functions: dict[int, CodeInfo] = {}
-        self._definitions, self._sites = definitions, sites
+        self._definitions, self._sites, self._has_free_text = definitions, sites, has_free_text
         self._in_coroutines: set[int] = set()
         self._in_task_runners: set[int] = set()
         self._stacks: dict[bytes, HashedStack] = {}
@@ -108,7 +109,8 @@ class SymbolTable(dict[int, Frame | None]):
         if not function:
             return frame_in(self._definitions[offset][0], 0) if offset else TRUNCATED
         code = self.functions[function]
-        frame = _frame_at(code.name, code.file, code.line_table, code.first_line, offset)
+        name, file = public_code(code.name, code.file, self._has_free_text)
+        frame = _frame_at(name, file, code.line_table, code.first_line, offset)
         if code.flags & _CO_COROUTINE:
             self._in_coroutines.add(location)
         elif code.name in _TASK_RUNNERS:

@@ -220,6 +220,8 @@ class Channel:
                 config.clock is Clock.WALL,
                 config.memory,
                 self._has_budget,
+                config.free_text,
+                config.packages,
             ),
             config.packages,
             is_server=self.server_pid == _getpid(),

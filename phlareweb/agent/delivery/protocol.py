@@ -26,7 +26,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-6-"
+ADDRESS_PREFIX = "phlare-uploader-7-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -78,6 +78,8 @@ class SamplingSettings(NamedTuple):
     is_wall_clock: bool = False  #: the threads' wall time replaces their CPU time
     has_memory: bool = False
     has_budget: bool = False  #: the uploader may lower the rates
+    has_free_text: bool = True
+    packages: tuple[str, ...] = ()  #: see ``TextPolicy``
 
 
 class ProcessMessage(NamedTuple):

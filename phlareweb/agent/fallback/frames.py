@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from phlareweb.agent import template_frames
 from phlareweb.agent.delivery.profiles import Frame, Stack
-from phlareweb.agent.stacks import cut
+from phlareweb.agent.stacks import code_frame, cut
 
 IS_FREE_THREADED = "t" in sys.abiflags
 
@@ -82,7 +82,7 @@ class StackReader:
     def _describe(self, code: CodeType, offset: int) -> tuple[Frame, bool, CodeType]:
         line = next((line for _, end, line in code.co_lines() if offset < end), None) or code.co_firstlineno
         template = template_frames.parts.get(id(code))
-        frame = template_frames.frame_in(template[0], line) if template else (code.co_qualname, code.co_filename, line)
+        frame = template_frames.frame_in(template[0], line) if template else code_frame(code, line)
         entry = self._frames[id(code), offset] = frame, code.co_code[offset] not in _NEVER_BLOCKING, code
         return entry
 

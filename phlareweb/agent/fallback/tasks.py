@@ -16,8 +16,9 @@ from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED
 from phlareweb.agent.fallback.links import linked_task_stack
-from phlareweb.agent.labels import without_numbers
+from phlareweb.agent.labels import suspended_task_name
 from phlareweb.agent.loops import RunningLoops
+from phlareweb.agent.redaction import policy
 from phlareweb.agent.schemas import add_sample
 from phlareweb.agent.stacks import cut, frame_of, stack_of
 from phlareweb.agent.tasks import TaskNames
@@ -87,7 +88,8 @@ class TaskSampler:
                 stack = cut([frame_of(frame) for frame in _awaiting_frames(task.get_coro())][::-1])
                 stack = linked_task_stack(stack, context, labels.call)
                 if not labels.call and (labels.block.is_task_name or not labels.block.pairs):
-                    labels = WorkLabels((("task", without_numbers(task.get_name())),), span=labels.span)
+                    name = suspended_task_name(task.get_name(), dict(labels.block.pairs).get("task", ""), stack, policy)
+                    labels = WorkLabels((("task", name),), span=labels.span)
                 # A call counts once: for its worker thread if it has one, or else for the tasks that the others await.
                 if stack and not (labels.call and labels.call.workers):
                     by_call[labels.call or task].append((wait_rank(stack, self._waits_for_tasks(task)), stack, labels))

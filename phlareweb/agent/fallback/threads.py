@@ -22,6 +22,7 @@ from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.wait_channel import is_sleeping
 from phlareweb.agent.labels import without_numbers
+from phlareweb.agent.names import thread_label
 from phlareweb.agent.schemas import SamplesBySchema, add_sample
 from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.unpatched import unpatched
@@ -62,7 +63,7 @@ class ThreadSampler:
         self._sampled_at_ns = now_ns()
         self._explained_ns = clock_ns(time.CLOCK_PROCESS_CPUTIME_ID)
         for one in threading.enumerate():
-            self._add(one.native_id or 0, one.ident or 0, one.name)
+            self._add(one.native_id or 0, one.ident or 0, thread_label(one))
         # In a fork, `threading` may have the id of the parent's thread. Under gevent, it has that of a greenlet.
         self.register("MainThread").ident = self._get_ident()
         self.note_labels()

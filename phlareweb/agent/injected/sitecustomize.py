@@ -18,8 +18,8 @@ sys.path[:] = [folder for folder in sys.path if os.path.abspath(folder or ".") !
 
 _PROTOCOL = "phlareweb.agent.delivery.protocol"
 _ADDRESS, _, _SECRET = os.environ.get("_PHLARE_UPLOADER", "").partition(" ")
-#: The interpreter looks for ``threading`` at exit to join threads, whoever imported it.
-_NEVER_HIDDEN = ("phlareweb", "threading", *sys.builtin_module_names)
+#: The interpreter looks for ``threading`` at exit to join threads, whoever imported it. uWSGI looks for its own.
+_NEVER_HIDDEN = ("phlareweb", "threading", "uwsgi", *sys.builtin_module_names)
 
 
 class _ProfilerModules:

@@ -17,6 +17,7 @@ from phlareweb.agent.integrations.requests import (
     sole_error,
 )
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.stand_ins import CallableStandIn
 from phlareweb.agent.wrapping import Scope, wrapper
 
 #: These end a response, unless they have ``more_body``.
@@ -75,7 +76,7 @@ class _AsgiRequest(RunningRequest):
                 if header[0] == b"x-request-start":
                     count_request_wait(self.profiler, header[1])
                     break
-        return self.receive, self.send
+        return CallableStandIn(self.server_receive, self.receive), CallableStandIn(self.server_send, self.send)
 
     def leave(self, result: Any, error: BaseException | None) -> None:
         if error is not None:

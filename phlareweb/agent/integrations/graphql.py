@@ -21,7 +21,9 @@ def _name_of(operation: Any) -> str:
     return next((str(name.value)[:_MAX_NAME_LENGTH] for name in names if name), OTHER_NAME)
 
 
-def _hook_execution(_profiler: ProcessProfiler, module: Any) -> None:
+def _hook_execution(profiler: ProcessProfiler, module: Any) -> None:
+    if not profiler.config.free_text:  # clients choose the names of operations
+        return
     executor = vars(module).get("Executor") or module.ExecutionContext  # version 3.3 renamed the class
     names = BoundedNames(MAX_OPERATIONS, "GraphQL operations")
 

@@ -14,6 +14,7 @@ from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.schemas import GRPC_STATUSES
 from phlareweb.agent.scopes import scoped
+from phlareweb.agent.stand_ins import CallableStandIn
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: The status codes that correspond to HTTP's 5xx.
@@ -130,7 +131,11 @@ def _hook_asyncio_server(profiler: ProcessProfiler, module: Any) -> None:
             new_scope = partial(_HandlerScope, profiler, _labels(str(details.method), handler))
             functions = {kind: getattr(handler, kind) for kind in _HANDLER_KINDS}
             return handler._replace(
-                **{kind: scoped(function, new_scope) for kind, function in functions.items() if function}
+                **{
+                    kind: CallableStandIn(function, scoped(function, new_scope))
+                    for kind, function in functions.items()
+                    if function
+                }
             )
 
     def with_interceptor(_server: Any, _pool: Any, _handlers: Any, interceptors: Any) -> Any:

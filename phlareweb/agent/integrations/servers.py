@@ -10,16 +10,10 @@ from phlareweb.agent.import_hooks import report_unsupported
 from phlareweb.agent.integrations.asgi import asgi_boundary
 from phlareweb.agent.integrations.wsgi import wsgi_boundary
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.stand_ins import CallableStandIn
 from phlareweb.agent.wrapping import WRAPPER_FILE, wrap
 
 Boundary = Callable[[ProcessProfiler, Callable[..., Any]], Callable[..., Any]]
-
-
-class _MeasuredApplication(partial):
-    """Has the attributes of the application, which a server's hooks may read."""
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.args[0], name)
 
 
 async def _call_asgi(application: Any, scope: Any, receive: Any, send: Any) -> Any:
@@ -37,13 +31,13 @@ def _serving(profiler: ProcessProfiler, boundary: Boundary) -> Callable[..., Any
 
 def _measured(serve: Any, application: Any) -> Any:
     """Return the application inside the boundary ``serve``, unless its framework already provides that boundary."""
-    if not callable(application) or type(application) is _MeasuredApplication:
+    if not callable(application) or type(application) is CallableStandIn:
         return application
     if getattr(getattr(type(application).__call__, "__code__", None), "co_filename", None) == WRAPPER_FILE:
         return application
     if getattr(application, "__module__", None) == "prometheus_client.exposition":  # would make workers web services
         return application
-    return _MeasuredApplication(serve, application)
+    return CallableStandIn(application, partial(serve, application))
 
 
 def _hook_argument(boundary: Boundary, path: str, profiler: ProcessProfiler, module: Any) -> None:

@@ -17,6 +17,9 @@ from phlareweb.agent.schemas import WEB_POOL
 from phlareweb.agent.wrapping import Scope, wrap
 
 _MAX_POOL_NAME_LENGTH = 100
+#: Has the maximum of Celery's ``--autoscale``, if that is used. The parent then reports it as the capacity, and its
+#: forks, which inherit this list, only their busy time.
+_autoscale_limit: list[int] = []
 
 
 class _FatalErrorScope(Scope):
@@ -99,14 +102,31 @@ def _report_celery_pool(profiler: ProcessProfiler, app: Any, workers: int) -> No
 def _hook_celery_pool(profiler: ProcessProfiler, module: Any) -> None:
     def on_start(_result: object, pool: Any) -> None:
         runs_in_process = type(pool).__module__.rpartition(".")[2] in ("eventlet", "gevent", "solo", "thread")
-        if runs_in_process and pool.app is not None and pool.limit:
+        if _autoscale_limit:
+            _report_celery_pool(profiler, pool.app, *_autoscale_limit)
+        elif runs_in_process and pool.app is not None and pool.limit:
             _report_celery_pool(profiler, pool.app, int(pool.limit))
 
     wrap(module.BasePool, "start", after=on_start)
 
 
+def _hook_celery_autoscaler(profiler: ProcessProfiler, module: Any) -> None:
+    def note_maximum(_result: object, scaler: Any) -> None:
+        _autoscale_limit[:] = [int(scaler.max_concurrency)]
+
+    def on_update(result: object, scaler: Any) -> None:
+        note_maximum(result, scaler)
+        _report_celery_pool(profiler, scaler.pool.app, *_autoscale_limit)
+
+    wrap(module.Autoscaler, "__init__", after=note_maximum)
+    wrap(module.Autoscaler, "update", after=on_update)
+
+
 def _hook_celery_prefork(profiler: ProcessProfiler, module: Any) -> None:
-    wrap(module, "process_initializer", after=lambda _result, app: _report_celery_pool(profiler, app, 1))
+    def on_start(_result: object, app: Any) -> None:
+        _report_celery_pool(profiler, app, 0 if _autoscale_limit else 1)
+
+    wrap(module, "process_initializer", after=on_start)
 
 
 def _hook_billiard(profiler: ProcessProfiler, module: Any) -> None:
@@ -135,6 +155,7 @@ HOOKS = {
     "celery.bin.celery": _hook_celery_command,
     "celery.concurrency.base": _hook_celery_pool,
     "celery.concurrency.prefork": _hook_celery_prefork,
+    "celery.worker.autoscale": _hook_celery_autoscaler,
     "dramatiq.cli": partial(_hook_fatal_error, "import_broker"),
     "dramatiq.worker": _hook_dramatiq,
     "granian._internal": partial(_hook_fatal_error, "load_target"),

@@ -10,6 +10,7 @@ from phlareweb.agent.integrations.host_names import count_host
 from phlareweb.agent.integrations.queue_time import count_request_wait
 from phlareweb.agent.integrations.requests import INVALID_RESPONSE, RunningRequest, is_event_stream, running_request
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.stand_ins import CallableStandIn, IterableStandIn
 from phlareweb.agent.wrapping import Scope, wrapper
 
 _STATUSES = {str(status): status for status in range(100, 600)}
@@ -48,7 +49,7 @@ class _WsgiRequest(RunningRequest):
         if self._is_websocket:
             self.mark_as_stream()
             self.has_status = True  # the application takes over the socket
-        return self.start_response
+        return CallableStandIn(self.server_start_response, self.start_response)
 
     def start_response(self, status: Any, *arguments: Any, **keywords: Any) -> Any:
         self.has_status = True
@@ -67,7 +68,7 @@ class _WsgiRequest(RunningRequest):
                 self.fail(error)
         elif not self.is_buffered or result.__class__.__name__ == "generator":
             if _is_stream(result, self.scope):
-                return StreamedBody(self, result)
+                return IterableStandIn(result, StreamedBody(self, result))
             if not (self.has_status and _has_bytes(result)) and not self._is_websocket:
                 self.call.fail(INVALID_RESPONSE)
         self.end()
@@ -104,9 +105,6 @@ class StreamedBody:
         # `__del__` would run for every stream, and lose an exception that arrives meanwhile.
         self._on_abandoned: object = ref(self, lambda _: request.abort(None))
         request.call.suspend()
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(object.__getattribute__(self, "_body"), name)
 
     def __iter__(self) -> StreamedBody:
         return self

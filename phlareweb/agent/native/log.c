@@ -11,8 +11,9 @@
 #define MAX_PAGE_SIZE ((size_t)64 << 10)
 #define HEADER_SIZE ((size_t)1 << 20) /* only the pages that are written use memory */
 #define RING_SIZE ((size_t)16 << 20)
-/* The ring is mapped twice in a row, so that an event can cross its end. */
-#define MAPPING_SIZE (HEADER_SIZE + 2 * RING_SIZE)
+/* The start of the ring is mapped again after its end, so that an event can cross that. */
+#define OVERLAP_SIZE ((size_t)2 << 20)
+#define MAPPING_SIZE (HEADER_SIZE + RING_SIZE + OVERLAP_SIZE)
 /* A lost sample only makes a profile less precise. Any other loss would make it wrong, so samples leave this free. */
 #define RESERVE (RING_SIZE / 4)
 #define MAX_SPIN_NS (50 * MICROSECOND)
@@ -41,7 +42,7 @@ int log_open(void) {
     log_generation++;
     if (log_header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 &&
         map_part(start, HEADER_SIZE + RING_SIZE, file, 0) &&
-        map_part(start + HEADER_SIZE + RING_SIZE, RING_SIZE, file, HEADER_SIZE))
+        map_part(start + HEADER_SIZE + RING_SIZE, OVERLAP_SIZE, file, HEADER_SIZE))
         return file;
     int error = errno;
     log_close();
@@ -76,7 +77,8 @@ struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size
     if (!log_header) return NULL;
     size_t size = sizeof(struct event) + (payload_size + 7) / 8 * 8;
     /* The page in which the reader has stopped is yet to be freed, so it must not be written again. */
-    if (appended + size - log_header->read > RING_SIZE - (kind < EVENT_CPU ? MAX_PAGE_SIZE : RESERVE)) {
+    if (appended + size - log_header->read > RING_SIZE - (kind < EVENT_CPU ? MAX_PAGE_SIZE : RESERVE) ||
+        appended % RING_SIZE + size > RING_SIZE + OVERLAP_SIZE) {
         log_header->lost_events++;
         return NULL;
     }

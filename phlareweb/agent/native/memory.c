@@ -21,6 +21,8 @@
 #define SIZE_BITS 32
 /* A block that shrinks by less than this fraction retains its size. */
 #define SHRINK_DIVISOR 64
+#define HANDOVER_BYTES (32 * 1024) /* more than a thread state */
+#define MAX_HANDOVER_NS (500 * MILLISECOND)
 #define PYTHON_DOMAINS 3
 #define NUMPY_DEFAULT_HANDLER 306 /* the index of PyDataMem_DefaultHandler in NumPy's C API */
 
@@ -257,4 +259,40 @@ void memory_reset(void) {
 void renew_allocation_budget(void) {
     samples = 0;
     distance = MIN_DISTANCE;
+}
+
+static struct {
+    struct allocator original;
+    _Atomic(void *) block;
+    _Atomic pid_t receiver;
+} handover;
+
+static void *calloc_or_hand_over(void *context, size_t count, size_t size) {
+    bool is_wanted = handover.receiver == current_tid() && count * size <= HANDOVER_BYTES;
+    void *block = is_wanted ? atomic_exchange(&handover.block, NULL) : NULL;
+    return block ? block : handover.original.calloc(context, count, size);
+}
+
+void accept_handover(void) { handover.receiver = current_tid(); }
+
+bool start_with_handover(struct hidden_thread *thread, void *(*function)(void *), atomic_bool *is_ready) {
+    void (*get)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_GetAllocator");
+    void (*set)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_SetAllocator");
+    if (!get || !set) return start_hidden_thread(thread, function);
+    get(0, &handover.original);
+    /* Only one pointer changes, so threads without the GIL may allocate meanwhile. */
+    struct allocator raw = handover.original;
+    handover.receiver = 0;
+    handover.block = raw.calloc(raw.context, 1, HANDOVER_BYTES);
+    raw.calloc = calloc_or_hand_over;
+    set(0, &raw);
+    bool has_started = start_hidden_thread(thread, function);
+    int error = errno;
+    int64_t deadline = read_clock(CLOCK_MONOTONIC) + MAX_HANDOVER_NS;
+    while (has_started && handover.block && !*is_ready && read_clock(CLOCK_MONOTONIC) < deadline)
+        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
+    set(0, &handover.original);
+    raw.free(raw.context, atomic_exchange(&handover.block, NULL));
+    errno = error;
+    return has_started;
 }

@@ -10,6 +10,9 @@
 /* From <linux/futex.h>, which musl does not ship. */
 enum { FUTEX_WAIT_PRIVATE = 128, FUTEX_WAKE_PRIVATE = 129 };
 
+/* The default is usually 8 MiB, which counts towards the program's limit on its address space. */
+#define HIDDEN_STACK_BYTES (1 << 20)
+
 pid_t process_id;
 
 static _Atomic uint64_t random_state;
@@ -79,7 +82,13 @@ bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *)
     sigfillset(&all);
     thread->is_stopping = thread->is_dozing = false;
     pthread_sigmask(SIG_SETMASK, &all, &previous);
-    int error = pthread_create(&thread->handle, NULL, function, NULL);
+    pthread_attr_t attributes;
+    pthread_attr_init(&attributes);
+    pthread_attr_setstacksize(&attributes, HIDDEN_STACK_BYTES);
+    int error = pthread_create(&thread->handle, &attributes, function, NULL);
+    /* The program's thread-local variables are part of each stack, and may not fit. */
+    if (error == EINVAL) error = pthread_create(&thread->handle, NULL, function, NULL);
+    pthread_attr_destroy(&attributes);
     pthread_sigmask(SIG_SETMASK, &previous, NULL);
     return thread->exists = (errno = error) == 0;
 }

@@ -6,6 +6,7 @@
 #include "tasks.h"
 
 #include "budget.h"
+#include "memory.h"
 #include "queries.h"
 #include "stacks.h"
 #include "stalls.h"
@@ -295,6 +296,7 @@ static void *sample_until_stopped(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "phlare-tasks");
     register_this_thread(true);
+    accept_handover();
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
     if (!state) return NULL;
@@ -330,7 +332,7 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
     if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;
     if (!is_recording || task_thread.exists) return true;
     has_state = false;
-    if (!start_hidden_thread(&task_thread, sample_until_stopped)) return PyErr_SetFromErrno(PyExc_OSError);
+    if (!start_with_handover(&task_thread, sample_until_stopped, &has_state)) return PyErr_SetFromErrno(PyExc_OSError);
     /* Creating a thread state takes a lock that Python 3.11 does not reset in time in a fork. tracemalloc needs the GIL
      * meanwhile. */
     Py_BEGIN_ALLOW_THREADS

@@ -5,6 +5,8 @@
 #include "log.h"
 
 #include <dirent.h>
+#include <fcntl.h>
+#include <sys/syscall.h>
 
 /* A doze is this fraction of the idle time so far, which bounds the error if a thread or task changes its wait. */
 #define DOZE_DIVISOR 10
@@ -188,16 +190,20 @@ void register_python_threads(void) {
     }
 }
 
+/* `opendir` would allocate, see README.md. On 64-bit systems, `struct dirent` has the kernel's layout. */
 void register_unknown_threads(void) {
-    DIR *tasks = opendir("/proc/self/task");
-    if (!tasks) return;
-    for (struct dirent *entry; (entry = readdir(tasks));) {
-        pid_t tid = atoi(entry->d_name);
-        log_lock();
-        if (tid && is_recording) add_thread(tid);
-        log_unlock();
+    int tasks = open("/proc/self/task", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (tasks < 0) return;
+    _Alignas(struct dirent) char entries[4096 + sizeof(struct dirent)];
+    for (long size; (size = syscall(SYS_getdents64, tasks, entries, sizeof entries - sizeof(struct dirent))) > 0;) {
+        for (long at = 0; at < size; at += ((struct dirent *)(entries + at))->d_reclen) {
+            pid_t tid = atoi(((struct dirent *)(entries + at))->d_name);
+            log_lock();
+            if (tid && is_recording) add_thread(tid);
+            log_unlock();
+        }
     }
-    closedir(tasks);
+    close(tasks);
 }
 
 void keep_timer_signal(int wanted_by_program) {

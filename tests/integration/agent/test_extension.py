@@ -99,6 +99,15 @@ def test_a_plan_thins_only_ordinary_calls_and_their_weights_add_up(profile: Prof
         assert min(weights[task]) < planned.PERIOD_NS / 2, task
 
 
+def test_thinned_samples_give_each_function_its_true_time(receiver: ProfileReceiver) -> None:
+    report = json.loads(receiver.profile([sys.executable, "thinned.py"]).stdout)
+
+    assert report["cpu_per_sample"] > 0.012  # the plan has applied
+    print(report)
+    # A function has 60 samples or more, so this is over three standard errors.
+    assert report["shown"] == pytest.approx(report["true"], rel=0.4)
+
+
 def test_work_in_an_eager_task_has_its_parent_once(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("linked_stacks.py", "computes", "asyncio", python="3.14")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import socket
 import subprocess
 import sys
@@ -20,6 +21,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 GUNICORN = "-m gunicorn --no-control-socket -b 127.0.0.1:{port} shop:app"
 UVICORN = "-m uvicorn --port {port} shop:app"
 CELERY = "-m celery -A shop worker --without-mingle --without-gossip"
+UWSGI = "uwsgi_python3 --die-on-term --http-socket 127.0.0.1:{port} --module shop:app --processes 2 --threads 2"
 SHOP = """
 import signal, sys, time
 def hang(): time.sleep(200)
@@ -48,7 +50,8 @@ celery.signals.worker_ready.connect(lambda **_: hang.delay(), weak=False)
 def serving(receiver: ProfileReceiver, folder: Path, arguments: str, source: str) -> Iterator[int]:
     (folder / "shop.py").write_text(source)
     port = free_port()
-    command = [*receiver.phlare_run(), sys.executable, *arguments.format(port=port).split()]
+    command = [*receiver.phlare_run(), *[sys.executable] * arguments.startswith("-m")]
+    command += arguments.format(port=port).split()
     with subprocess.Popen(command, cwd=folder, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
         try:
             yield port
@@ -118,3 +121,21 @@ def test_a_task_beyond_its_hard_time_limit_is_a_death(receiver: ProfileReceiver,
 
         assert (deaths(receiver), workers(receiver, "queue celery")) == ([("timed out", "hang")], 2)
         assert receiver.total("busy", "hang") > 2e9
+
+
+def test_the_capacity_of_a_pool_that_scales_is_its_maximum(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    with serving(receiver, tmp_path, f"{CELERY} --autoscale 8,1", TASKS):
+        wait_for(lambda: receiver.total("busy", "hang") and workers(receiver, "queue celery"), 200, "the task runs")
+
+        assert workers(receiver, "queue celery") == 8
+
+
+@pytest.mark.skipif(not shutil.which("uwsgi_python3"), reason="needs Debian's uwsgi-plugin-python3")
+@pytest.mark.parametrize("options", ["--master", "--master --lazy-apps"])
+def test_the_uwsgi_program_reports_its_workers(receiver: ProfileReceiver, tmp_path: Path, options: str) -> None:
+    with serving(receiver, tmp_path, f"{UWSGI} {options}", SHOP) as port:
+        wait_for(lambda: workers(receiver, "web") == 4, 60, "the idle workers are counted")
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).close()
+        wait_for(lambda: receiver.total("wall", "app"), 60, "the request is sampled")
+
+    assert deaths(receiver) == []

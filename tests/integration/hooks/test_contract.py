@@ -24,6 +24,7 @@ def check_contract(python: str, recorder: str, *packages: str, **variables: str)
         assert done.returncode == 0, done.stderr
         report = json.loads(done.stdout)
         assert not report["faults"], "\n".join(report["faults"])
+        assert {"wsgiref.handlers.BaseHandler.run", "flask.app.Flask.wsgi_app"} <= {*report["replacing"]}
 
         def counted(name: str, sample_type: str) -> int:
             if sample_type == "calls":
@@ -38,6 +39,7 @@ def check_contract(python: str, recorder: str, *packages: str, **variables: str)
         assert not [sample for sample in receiver.select("failures") if "/next" in str(sample.labels)]
     assert "Exception ignored" not in done.stderr
     print(f"{len(report['attempts']) - len(SCENARIOS)} hooks, {sum(report['attempts'].values())} attempts")
+    print(f"{len(report['replacing'])} hooks pass stand-ins")
     return report["attempts"]
 
 

@@ -37,6 +37,7 @@ COMPILED_DEPENDENCIES = {"celery.bin.celery": "wcwidth", "sqlalchemy.ext.asyncio
 CLASSES = (TimeLimitError, TimeoutError, ValueError, KeyError, RuntimeError, KeyboardInterrupt, TypeError)
 
 visited_by_steps = defaultdict(set)
+with_stand_ins = set()
 
 
 class Opaque:
@@ -83,6 +84,7 @@ def find_hooks():
             prefix = module_name if owner is module else f"{owner.__module__}.{owner.__qualname__}"
             for name, value in vars(owner).items():
                 function = value.__func__ if type(value) in (classmethod, staticmethod) else value
+                function = value.fset if type(value) is property else function
                 if type(function) is FunctionType and is_profiler_code(function.__code__):
                     hooks.setdefault(function, f"{prefix}.{name}")
     return {name: function for function, name in hooks.items() if name not in REPLACED}
@@ -119,7 +121,7 @@ def with_original(hook, stub):
     return FunctionType(hook.__code__, {**hook.__globals__, "_original_": inner})
 
 
-def call_hook(hook, argument_class, raises):
+def call_hook(hook, argument_class, raises, checks_stand_ins=False):
     """Call a hook around a stub, check what passes through it, and return weak references to all of that."""
     code, received, result = hook.__code__, [], argument_class()
     arguments = [argument_class() for _ in range(code.co_argcount + 4 * bool(code.co_flags & inspect.CO_VARARGS))]
@@ -141,7 +143,23 @@ def call_hook(hook, argument_class, raises):
     changed = {position for position, pair in enumerate(zip(arguments, passed, strict=True)) if pair[0] is not pair[1]}
     assert changed <= set(hook.__globals__.get("_replaces_", ()))
     assert named == keywords
+    # A hook may also replace an attribute of an argument, such as a server's application.
+    stored = [value for argument in arguments for value in vars(argument).values() if callable(value)]
+    for original, stand_in in [*((arguments[at], passed[at]) for at in changed), *((None, one) for one in stored)]:
+        if checks_stand_ins and type(stand_in) is not tuple:  # gRPC's interceptors get one more
+            check_stand_in(stand_in, original, argument_class)
+            with_stand_ins.add(hook)
     return [weakref.ref(value) for value in (*arguments, *keywords.values(), result)]
+
+
+def check_stand_in(stand_in, original, argument_class):
+    """Every name that the replacement's own class has, or that a method or ``partial`` has, is a possible clash."""
+    assert isinstance(stand_in, argument_class)
+    assert (stand_in.__doc__, stand_in.__module__) == (argument_class.__doc__, argument_class.__module__)
+    for name in {"__self__", "__name__", "func", "args", *dir(type(stand_in))} - {*dir(Pliant)}:
+        setattr(stand_in, name, marker := object())
+        assert getattr(stand_in, name) is marker is vars(stand_in if original is None else original)[name], name
+        delattr(stand_in, name)
 
 
 def context_state():
@@ -166,7 +184,7 @@ def check_behaviour(hook):
         request = context.run(RunningRequest, installed_profiler(), "GET")
         if is_in_request:
             context.run(request.enter)
-        before, references = context.run(context_state), context.run(action)
+        before, references = context.run(context_state), context.run(action, checks_stand_ins=True)
         for fault in at_every_point(partial(context.run, action), CLASSES, visited):
             yield fault or (None if context.run(context_state) == before else "has changed the context")
         context.run(request.abort, None)
@@ -219,4 +237,5 @@ if __name__ == "__main__":
     gc.freeze()  # makes collections quick
     for name, hook in hooks.items():
         record(name, itertools.chain(check_appearance(hook), check_behaviour(hook)))
-    print(json.dumps({"attempts": attempts, "faults": faults}, indent=1))
+    replacing = [name for name, hook in hooks.items() if hook in with_stand_ins]
+    print(json.dumps({"attempts": attempts, "replacing": replacing, "faults": faults}, indent=1))
