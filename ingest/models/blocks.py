@@ -212,3 +212,19 @@ class ProfileDeletion(models.Model):
 
     def __str__(self) -> str:
         return f"{self.selector} of {self.tenant}"
+
+
+class SumRecord(models.Model):
+    """The sum blocks of one tenant and day. See :mod:`ingest.maintenance.sums.service`."""
+
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES)
+    day = models.IntegerField(help_text="Days since 1970.")
+    manifest = models.BinaryField(default=b"", help_text="The sum blocks and their hours, as MessagePack.")
+    lease_ms = models.BigIntegerField(default=0, help_text="Until then, no other worker changes the day's files.")
+    is_suspect = models.BooleanField(default=False, help_text="Whether a query could not read one of the files.")
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["tenant", "day"], name="one_sum_record_per_day")]
+
+    def __str__(self) -> str:
+        return f"day {self.day} of {self.tenant}"

@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
-from ingest.profiles.labels.selector import matchers_from_json, matchers_to_json
+from ingest.profiles.labels.selector import Matcher, matchers_from_json, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import U64
 from ingest.querier.plan import PartDigest, PartIdentities, PartRead, ReadPlan, is_all_of, make_plan, settle
@@ -59,6 +59,7 @@ from ingest.storage.block.meta import COMPACTED
 MAX_ATTEMPTS = 6
 #: Operations that gain nothing from another replica: HELD reads no bucket blocks, and metric samples are sent in full.
 _QUORUM_ONLY = frozenset({ReadOp.HELD, *OF_SAMPLES})
+_NO_SERIES = matchers_to_json([Matcher(LABEL_PROFILE_TYPE, "=", "none")])
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +146,24 @@ class QueryFanout:
         replies = self._query_ingesters(reading, request)
         totals = self._catalogue.totals(request.tenant, request.start_ns, request.end_ns)
         return FanoutResult(tuple(replies.values()), reading.report(), 0), totals
+
+    def local_parts(self, tenant: str, start_ns: int, end_ns: int) -> FanoutResult:
+        """List the ingesters' heads and blocks in a range, except those that compaction has replaced."""
+        reading = ReadSources(self._membership.read_set(tenant))
+        superseded = list(self._catalogue.superseded(tenant, start_ns, end_ns))
+        request = ReadRequest(ReadOp.HELD, tenant, _NO_SERIES, start_ns, end_ns, superseded=superseded)
+        return FanoutResult(tuple(self._query_ingesters(reading, request).values()), reading.report(), 0)
+
+    def read_bucket(self, request: ReadRequest) -> ReadReply | None:
+        """Send a request to the block workers as it is. Return None if they fail."""
+        reply = self._sources.ask({BUCKET: request}, self._timeout_seconds, _none_pending)[BUCKET]
+        if not isinstance(reply, str) and reply.excess is not None:
+            raise TooManySeriesError(reply.excess)
+        return None if isinstance(reply, str) else reply
+
+    def has_rollups_for(self, request: ReadRequest) -> bool:
+        """Return whether roll-ups have the labels that the request selects by."""
+        return self._rollups is not None and self._rollups.has_labels_of(request)
 
     def _without_deleted(self, request: ReadRequest) -> ReadRequest:
         """Add the tenant's deletions to the request, so that sources skip the deleted rows."""

@@ -140,6 +140,9 @@ class RollupQuerier:
         self._labels = {*_SERVICE_LABELS, LABEL_PROFILE_TYPE, *labels}
         self._cache = BlockResultCache(_CACHE_BYTES)
 
+    def has_labels_of(self, request: ReadRequest) -> bool:
+        return self._labels.issuperset(matcher.name for matcher in matchers_from_json(request.matchers))
+
     def answer(
         self,
         request: ReadRequest,
@@ -159,7 +162,7 @@ class RollupQuerier:
         matchers = matchers_from_json(request.matchers)
         if request.costs is not None:
             return self._costs(request, request.costs, rows, blocks, digests)
-        if not self._labels.issuperset(matcher.name for matcher in matchers):
+        if not self.has_labels_of(request):
             return found
         if layout is not None:
             self_contained = layout.self_contained(request.start_ns, request.end_ns)

@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from operator import attrgetter
 from typing import Any, Protocol
 
@@ -43,8 +44,10 @@ from ingest.querier.points import (
 )
 from ingest.querier.ports import Catalogue, DeletionsOf, PairRunner, in_turn
 from ingest.querier.rollups import ROLLUPS
+from ingest.querier.shared_reads import read_once
 from ingest.querier.stats import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
 from ingest.querier.step_series import gauge_series, sum_series
+from ingest.querier.sums import SumCatalogue, SumQuerier
 from ingest.querier.symbolizer import Symbolizer, SymbolLookup
 from ingest.querier.tenants import read_each, together
 from ingest.querier.time_weights import covered_ns, time_weighted
@@ -71,6 +74,7 @@ from ingest.query_executor.messages import (
     ReadReply,
     ReadRequest,
     distinct_labels,
+    encode_request,
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import MAX_TRUNCATED
@@ -109,6 +113,7 @@ class Querier:
         names: SymbolLookup | None = None,
         both: PairRunner = in_turn,
         comparer_of: Callable[[Querier], _Comparer] | None = None,
+        sums: SumCatalogue | None = None,
     ) -> None:
         """Create the querier.
 
@@ -119,6 +124,7 @@ class Querier:
         self._names = names
         self._comparer_of = comparer_of
         self._fanout = fanout
+        self._sums = None if sums is None else SumQuerier(sums, fanout)
         self._limits_of = limits_of
         self._now_ms = now_ms
         self._rotation = itertools.count()
@@ -492,7 +498,16 @@ class Querier:
         start_ms, end_ms = self._bounds(sel, required=False)
         range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(op, "", matchers_to_json(sel.conditions), *range_ns, **fields)
-        return read_each(sel.tenants, self._limited(sel, request), self._fanout.metadata)
+        return self._read(sel, request, self._fanout.metadata, may_use_sums=True)
+
+    def _read(
+        self, sel: Selection, request: ReadRequest, read: Callable[[ReadRequest], FanoutResult], may_use_sums: bool
+    ) -> FanoutResult:
+        request = self._limited(sel, request)
+        if self._sums is not None and may_use_sums:
+            read = partial(self._sums.read, read_profiles=read)
+        key = self, sel.tenants, encode_request(request), may_use_sums
+        return read_once(key, lambda: read_each(sel.tenants, request, read))
 
     def _limited(self, sel: Selection, request: ReadRequest) -> ReadRequest:
         """Add the limit on series. Stored metrics and short listings have limits of their own."""
@@ -501,10 +516,12 @@ class Querier:
         return msgspec.structs.replace(request, max_series=self._limits(sel).max_query_series)
 
     def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> FanoutResult:
-        request = self._limited(sel, request)
-        read = read_each(
-            sel.tenants, request, lambda of_tenant: self._fanout.rows(of_tenant, next(self._rotation), from_rollups)
-        )
+        def read_rows(of_tenant: ReadRequest) -> FanoutResult:
+            return self._fanout.rows(of_tenant, next(self._rotation), from_rollups)
+
+        # Unlike sums, roll-ups also cover the profiles that retention has deleted.
+        has_rollups = from_rollups and self._fanout.has_rollups_for(request)
+        read = self._read(sel, request, read_rows, may_use_sums=not has_rollups)
         if request.choice.frame_filter is not None and any(
             reply.rows and not reply.is_filtered for reply in read.replies
         ):

@@ -33,6 +33,11 @@ def read_each(
                 counter.add(reply)
     except TooManySeriesError as error:
         raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, rejection_message(request, error.excess))) from error
+    return combined(results)
+
+
+def combined(results: Sequence[FanoutResult]) -> FanoutResult:
+    """Combine the results of reads that have no row in common."""
     if len(results) == 1:
         return results[0]
     replies = tuple(reply for result in results for reply in result.replies)

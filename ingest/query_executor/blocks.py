@@ -22,6 +22,7 @@ from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest, decod
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import joined
+from ingest.query_executor.sums import execute_on_sums
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.parts.cancellation import check_wanted
@@ -39,6 +40,8 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
     """
     if request.op in OF_SAMPLES:
         return execute_sample_read(request, (SampleBlock(block, caches_series=True) for block in blocks), damaged)
+    if request.sums:
+        return execute_on_sums(request, blocks, damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
     if (

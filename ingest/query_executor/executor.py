@@ -77,6 +77,11 @@ def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str]
     return _Reader(request, parts, [] if damaged is None else damaged).execute()
 
 
+def execute_on_all_rows(request: ReadRequest, parts: Iterable[Part], damaged: list[str]) -> ReadReply:
+    """Like :func:`execute_read`, on all matching rows instead of those that ``request.parts`` selects."""
+    return _AllRowsReader(request, parts, damaged).execute()
+
+
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
     """Run a digest request. If only a few rows match, also run the operation ``request.ahead`` on those rows."""
     if request.ahead is None:
@@ -452,6 +457,17 @@ class _Reader:
         counts = cardinalities(part, self._matching(part).series, self._request.min_values)
         self._whole.append(part.part_id)
         return counts
+
+
+class _AllRowsReader(_Reader):
+    def _selected(self) -> Iterator[Part]:
+        for part in self._parts:
+            self._whole.append(part.part_id)
+            yield part
+
+    def _rows_to_read(self, part: Part) -> tuple[MatchingRows, Rows]:
+        matching = self._matching(part)
+        return matching, matching.rows()
 
 
 def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:

@@ -58,6 +58,7 @@ class BlockRef(msgspec.Struct, array_like=True, frozen=True):
     owner: str = ""  #: the ingester that wrote it; empty for compacted blocks, which have no replicas
     series: int = 0  #: 0 if unknown
     samples: int = 0  #: 0 if unknown
+    has_sums: bool = False  #: it is a sum block
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):
@@ -147,6 +148,8 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     max_series: int = 0  #: see :mod:`ingest.query_executor.series_limit`; 0 = unlimited. Older versions ignore it
     limit: int = 0  #: PROJECT, LABEL_VALUES: stop after this many entries; 0 = all. Older versions return all
     min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead; older versions return names
+    #: For a block worker: read these sum blocks instead of ``blocks``. Older versions list none of them as ``whole``.
+    sums: list[BlockRef] = []
 
     @property
     def time_weighting(self) -> TimeWeighting | None:

@@ -26,6 +26,8 @@ T = TypeVar("T")
 #: longer behind long queries; ``make bench ARGS=shared_reads`` measures this.
 SLICE_BLOCKS = 4
 SLICE_BYTES = 2 << 20
+#: Sum blocks per slice: a week.
+SLICE_SUMS = 8
 #: Operations that read no samples. Their slices have more blocks, because each slice costs a message. The byte limit
 #: matters only if a worker must download the blocks first.
 LIGHT = frozenset({
@@ -40,6 +42,9 @@ NARROW = 1 / 8
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:
     """Split ``request`` into one or more requests, each for a consecutive subset of its blocks."""
+    if request.sums:
+        starts = range(0, len(request.sums), SLICE_SUMS)
+        return [msgspec.structs.replace(request, sums=request.sums[at : at + SLICE_SUMS]) for at in starts]
     if len(request.blocks) < 2:
         return [request]
     selections = {part.part_id: part for part in request.parts}

@@ -11,14 +11,20 @@ from ingest.insights.service_stats.stack_costs import CostKind
 from ingest.profiles.calls import Handler
 from ingest.ui.figures import call_figures, shown_share
 from ingest.ui.line_table import stacked_bar
-from ingest.ui.releases import handler_verdicts
+from ingest.ui.releases import handler_verdicts, judged_range, release_verdict
 from ingest.ui.service_scope import ServiceScope
 
 
-def endpoint_rows(scope: ServiceScope, with_verdicts: bool = False) -> list[dict[str, Any]]:
+def endpoint_table(scope: ServiceScope, may_compare: bool = False) -> dict[str, Any]:
+    """Return the context of the table. Unless it ``may_compare`` the releases, it has only stored verdicts."""
+    verdict, handlers = release_verdict(scope, may_compare), scope.service.handlers(scope.release)
+    verdicts = handler_verdicts(scope, handlers, verdict) if verdict or may_compare else {}
+    return {"endpoints": _endpoint_rows(scope, verdicts), "judged": judged_range(scope, verdict)}
+
+
+def _endpoint_rows(scope: ServiceScope, verdicts: dict[Handler, dict[str, str]]) -> list[dict[str, Any]]:
     """Return the routes and tasks of the release, by total duration. Streams and health checks come last."""
     now, kinds = scope.service.handlers(scope.release), scope.service.kinds()
-    verdicts = handler_verdicts(scope, now) if with_verdicts else {}
     durations = total_durations(scope.service, scope.release)
     timed = [duration_ns for duration_ns in durations.values() if duration_ns is not None]
     total_ns, max_ns = sum(timed), max(timed, default=0)

@@ -9,14 +9,16 @@ from urllib.parse import parse_qsl
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.findings.findings import difference
-from ingest.insights.releases.analysis.call_changes import HandlerChange
+from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
-from ingest.insights.releases.notification import SMALLEST_CHANGE
+from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.time_units import MS_PER_HOUR
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
+from ingest.wiring.calls import get_verdicts
 from ingest.wiring.metrics import get_comparer
 
 _VERDICTS: Final = {
@@ -52,14 +54,19 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     }
     if scope.before is None:
         return context
-    found = page.reader.log.value(get_comparer().compare(scope.before, scope.now, SMALLEST_CHANGE))
-    sides = dict(parse_qsl(difference(scope.before, scope.now).partition("?")[2]))
+    if (verdict := release_verdict(scope, may_compare=True)) is None:
+        selections = scope.before, scope.now
+        found = page.reader.log.value(get_comparer().compare(*selections, SMALLEST_CHANGE))
+    else:
+        selections, found = verdict.sides(scope.before, scope.now), verdict.comparison
+    sides = dict(parse_qsl(difference(*selections).partition("?")[2]))
     return context | {
+        "judged": judged_range(scope, verdict),
         "comparison": found,
         "verdict": _VERDICTS[found.verdict],
         "summary": summary_lines(found, service.main_type, SMALLEST_CHANGE)[len(found.handlers or ()) :],
         "caveat": f"{found.why_unsure} {caveat(found)}".strip(),
-        "changes": [_change(scope, one) for one in found.handlers or ()],
+        "changes": [_change(scope, one, verdict) for one in found.handlers or ()],
         "functions": [
             {
                 "name": one.function,
@@ -75,29 +82,70 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     }
 
 
-def handler_verdicts(scope: ServiceScope, handlers: Iterable[Handler]) -> dict[Handler, dict[str, str]]:
-    """Return the verdict on each of ``handlers`` since the baseline, if there is one."""
+def release_verdict(scope: ServiceScope, may_compare: bool) -> ReleaseVerdict | None:
+    """Return the stored verdict. None if there is none, or if the user chose an end, a filter or another baseline."""
+    page, before = scope.page, scope.before
+    is_usual = page.given.get("until", "now") == "now" and len(scope.whole.matchers) == len(page.tenants) == 1
+    if before is None or not (is_usual and scope.baseline_release and scope.service.main_type.is_cpu_time):
+        return None
+    # A baseline before the range ended within its last hour.
+    earlier_ms = None if scope.has_baseline_in_range else before.end_ms + 1 - MS_PER_HOUR
+    first_seen_ms = next((at_ms for at_ms, name in scope.service.deployments if name == scope.release), earlier_ms)
+    read = get_verdicts().current if may_compare and "baseline" not in page.given else get_verdicts().stored
+    return read(before, scope.now, first_seen_ms)
+
+
+def judged_range(scope: ServiceScope, verdict: ReleaseVerdict | None) -> dict[str, Any]:
+    """Return the context of ``service/judged.html``, which says that a verdict is not about the page's range."""
+    if verdict is None:
+        return {}
+    address = scope.link("/service", tab="releases", **{"from": scope.whole.start_ms, "until": scope.whole.end_ms})
+    return {"since": as_datetime(verdict.start_ms), "until": as_datetime(verdict.end_ms), "address": address}
+
+
+def handler_verdicts(
+    scope: ServiceScope, handlers: Iterable[Handler], verdict: ReleaseVerdict | None
+) -> dict[Handler, dict[str, str]]:
+    """Return the verdict on each of ``handlers``. Without a stored one, the page's range is compared."""
     if scope.before is None or not scope.service.main_type.is_cpu_time:
         return {}
-    found = scope.page.reader.log.value(get_comparer().compare_calls(scope.before, scope.now, SMALLEST_CHANGE))
+    if verdict is None:
+        found = scope.page.reader.log.value(get_comparer().compare_calls(scope.before, scope.now, SMALLEST_CHANGE))
+    else:
+        stored = verdict.comparison
+        found = CallComparison(stored.handlers, stored.not_compared, stored.why_not_per_call)
     tab = scope.link(tab="releases")
     verdicts = {
         one.handler: {"brief": "not compared", "text": one.reason, "address": tab} for one in found.not_compared
     }
-    verdicts |= {one.handler: _change(scope, one) for one in found.changes or ()}
+    verdicts |= {one.handler: _change(scope, one, verdict) for one in found.changes or ()}
     brief = "not compared" if found.changes is None else "no significant change"
     usual = verdicts.get(WHOLE_SERVICE, {"brief": brief, "text": found.problem, "address": tab})
-    return {one: verdicts.get(one) or verdicts.get(Handler(one.label, one.name), usual) for one in handlers}
+    shown = {one: verdicts.get(one) or verdicts.get(Handler(one.label, one.name), usual) for one in handlers}
+    if verdict is not None and found.changes is not None:
+        text, address = "There were no such calls when the release was judged.", judged_range(scope, verdict)["address"]
+        later = {"brief": "not compared", "text": text, "address": address}
+        shown |= dict.fromkeys(shown.keys() - verdict.handlers - verdicts.keys(), later)
+    return shown
 
 
-def _change(scope: ServiceScope, one: HandlerChange) -> dict[str, str]:
+def _change(scope: ServiceScope, one: HandlerChange, verdict: ReleaseVerdict | None) -> dict[str, str]:
     change = {"trend": "worse" if one.is_worse else "better", "text": describe_handler(one)}
     if one.handler == WHOLE_SERVICE:
         return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
     line = f"{one.cause.site.file}:{one.cause.site.line}" if one.cause and one.cause.site.file else None
     show = "failed" if one.signs.get(Measure.FAILURES, 0) > 0 else ""
     brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MAX_DIFFERENCES))
-    return change | {"brief": brief, "address": scope.endpoint(one.handler, line=line, show=show)}
+    address = scope.endpoint(one.handler, line=line, show=show)
+    if verdict is not None and verdict.end_ms < scope.whole.start_ms:  # the page's range may not show the change
+        judged = {
+            "from": verdict.start_ms,
+            "until": verdict.end_ms,
+            "release": scope.release,
+            "baseline": scope.baseline,
+        }
+        address = scope.endpoint(one.handler, line=line, show=show, **judged)
+    return change | {"brief": brief, "address": address}
 
 
 def _differences(change: HandlerChange) -> Iterator[str]:

@@ -26,7 +26,7 @@ from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
 from ingest.ui.charts import shown_time
 from ingest.ui.dependencies import dependencies_tab
-from ingest.ui.endpoint_table import endpoint_rows, query_rows
+from ingest.ui.endpoint_table import endpoint_table, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.incidents import incident_notices
@@ -92,7 +92,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     reader, kind = scope.page.reader, scope.service.main_type
     stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
-        return {"endpoints": endpoint_rows(scope, with_verdicts=True)}
+        return endpoint_table(scope, may_compare=True)
     charts, (running, workers) = reader.querier.both(
         lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
@@ -115,7 +115,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     }
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
-        return context | {"endpoints": endpoint_rows(scope)}
+        return context | endpoint_table(scope)
     table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline_label))
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return context | {

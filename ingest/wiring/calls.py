@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import time
+
+from ingest.adapters.alerting.verdict_records import OrmVerdicts
 from ingest.insights.releases.call_costs import CallCosts
+from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.insights.service_stats.reader import PageReader
 from ingest.wiring import processes
-from ingest.wiring.metrics import get_call_reader
+from ingest.wiring.metrics import get_call_reader, get_comparer
 
 
 def get_call_costs() -> CallCosts:
@@ -16,3 +20,8 @@ def get_call_costs() -> CallCosts:
 def get_page_reader(tenants: tuple[str, ...]) -> PageReader:
     """Return a reader for the queries of one page or request."""
     return PageReader(processes.get_querier(), get_call_reader(), processes.get_limits(tenants[0]).release_label)
+
+
+def get_verdicts() -> ReleaseVerdicts:
+    """Return the stored verdicts on releases."""
+    return ReleaseVerdicts(processes.get_querier(), get_comparer(), OrmVerdicts(), lambda: time.time_ns() // 1_000_000)

@@ -31,6 +31,7 @@ from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import UnavailableError
 from ingest.wiring import incidents, processes
+from ingest.wiring.calls import get_verdicts
 from ingest.wiring.health_status import check_once
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_comparer, get_duration_history
@@ -145,6 +146,7 @@ def _sources(tenant: str) -> CheckSources:
         CallKinds(limits.health_check_routes),
         hours=once("hourly_series", HourlySeriesCache),
         durations=get_duration_history(),
+        verdicts=get_verdicts(),
         draw=partial(_drawn, tenant),
         alert_charts=lambda: dict(_charts_of_alerts(tenant)),
         last_pushes_ms=partial(_last_pushes_ms, tenant),

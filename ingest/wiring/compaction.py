@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import shutil
+import threading
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
 import redis
 import structlog
@@ -15,6 +19,8 @@ from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, OrmCompactio
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
+from ingest.adapters.catalogue.orm_sums import OrmSums
+from ingest.adapters.read_path.block_cache import claim_folder
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
@@ -23,8 +29,9 @@ from ingest.maintenance.compaction.plan import PlanLimits
 from ingest.maintenance.compaction.planner import Planner
 from ingest.maintenance.compaction.ports import CompactionDatabaseError, Merger
 from ingest.maintenance.compaction.rollups import RollupBuilder
-from ingest.maintenance.compaction.worker import Compactor, JobResult, Scratch
-from ingest.storage.merge.bounds import bounds_within
+from ingest.maintenance.compaction.worker import Compactor, DiskFullError, JobResult, Scratch
+from ingest.maintenance.sums.service import SumMaintenance
+from ingest.storage.merge.bounds import BOUNDS, bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.series_list import listed_metrics
@@ -64,13 +71,48 @@ def get_compactors() -> Sequence[Compactor]:
     )
 
 
+def get_sum_maintenance() -> SumMaintenance:
+    """Return the service that keeps the sum blocks up to date."""
+    config = settings.INGEST
+    return SumMaintenance(
+        OrmSums(),
+        upload_bucket(),
+        _sum_scratch,
+        lambda tenant: (*config.rollup_labels, "release", OrmRetention().limits(tenant).release_label),
+        _new_ulid,
+        round(config.upload_seconds * 1e9),
+        adds_hours=config.compaction_enabled,
+    )
+
+
+def _job_slots() -> threading.Semaphore:
+    """An update of sums needs as much memory as a compaction job, so it counts as one in this process."""
+    return once("compaction_slots", lambda: threading.Semaphore(settings.INGEST.compaction_jobs))
+
+
+@contextmanager
+def _sum_scratch() -> Iterator[Path]:
+    with _job_slots():
+        lock, folder = claim_folder(settings.INGEST.data_dir / "summing")
+        try:
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
+            if shutil.disk_usage(folder).free < settings.INGEST.min_free_disk_bytes + BOUNDS.output_bytes:
+                raise DiskFullError(f"{folder} has too little free space")
+            yield folder
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+            lock.release()
+
+
 def _new_ulid() -> str:
     return str(ULID())
 
 
 def _run(job: int) -> JobResult | None:
     """Run a job. Return None if it cannot be claimed."""
-    return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
+    with _job_slots():
+        return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
 
 
 def _due() -> Sequence[int]:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import time
 
+import structlog
 from django.conf import settings
 
 from ingest.adapters.redis.clocks import ClockWatch
+from ingest.maintenance.sums.service import GRACE_MS
 from ingest.operations.periodic import BackgroundRunner, PeriodicRunner
+from ingest.querier.types import UnavailableError
+from ingest.storage.files.errors import BucketError
 from ingest.wiring import (
     catalogue,
     checks,
@@ -22,8 +26,10 @@ from ingest.wiring import (
     retention,
     rules,
 )
-from ingest.wiring.metrics import get_comparer
+from ingest.wiring.calls import get_verdicts
 from ingest.wiring.once import once
+
+log = structlog.get_logger(__name__)
 
 #: Interval between a worker's full scans of the bucket.
 REPAIR_SECONDS = 3600.0
@@ -61,17 +67,18 @@ def repair_catalogue() -> None:
 
 
 def compact() -> None:
-    """Plan compactions and send the jobs to workers, unless there is a mismatch."""
+    """Plan compactions, send the jobs to workers, and update the sums, unless there is a mismatch."""
     if catalogue.get_storage_maintenance().is_consistent:
         interval_seconds = settings.INGEST.compaction_interval_seconds
         once("compactions", lambda: PeriodicRunner(interval_seconds, time.monotonic)).run(compaction.plan)
+        once("sum_rounds", lambda: BackgroundRunner("sums", _update_sums)).start_round()
 
 
 def watch_releases() -> None:
     """Send notifications of new releases and the weekly report to the operator's webhook."""
     once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
     once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
-        lambda: release_watch.notify_releases(get_comparer())
+        once("release_rounds", lambda: BackgroundRunner("releases", _notify_releases)).start_round
     )
 
 
@@ -86,14 +93,32 @@ def judge_findings() -> None:
     checks.start_round()
 
 
+def _update_sums() -> float | None:
+    """Return the seconds until the next run, which deletes the replaced files and goes on with a backlog."""
+    if not catalogue.get_storage_maintenance().is_consistent:
+        return None
+    maintenance = compaction.get_sum_maintenance()
+    try:
+        once("sum_orphans", lambda: PeriodicRunner(2 * REPAIR_SECONDS, time.monotonic)).run(maintenance.delete_orphans)
+        return GRACE_MS / 1000 if maintenance.run() else None
+    except (BucketError, UnavailableError) as error:
+        log.warning("sums_not_planned", problem=str(error))
+        return None
+
+
+def _notify_releases() -> None:
+    release_watch.notify_releases(get_verdicts())
+
+
 def _send_reports() -> None:
     reports.send_weekly(time.time_ns() // 1_000_000)
 
 
 def _retain() -> None:
-    """Incidents expire only after a run over the blocks, which has checked the clock."""
+    """Incidents and verdicts expire only after a run over the blocks, which has checked the clock."""
     if catalogue.get_storage_maintenance().prepare_retention() and retention.retain() is not None:
         incidents.delete_expired()
+        release_watch.delete_expired()
 
 
 def _check_storage() -> float | None:

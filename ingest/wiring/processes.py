@@ -24,6 +24,7 @@ from ulid import ULID
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
+from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
@@ -308,7 +309,13 @@ def _build_querier() -> Querier:
         RollupQuerier(OrmRollups(), blocks_bucket(), config.rollup_labels),
     )
     return Querier(
-        gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names(), at_once, FunctionComparer
+        gatherer,
+        get_limits,
+        lambda: time.time_ns() // 1_000_000,
+        get_native_names(),
+        at_once,
+        FunctionComparer,
+        OrmSums(),
     )
 
 

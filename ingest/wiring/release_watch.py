@@ -8,29 +8,43 @@ import structlog
 from django.conf import settings
 from django.db import DatabaseError
 
+from ingest.adapters.alerting import release_outbox, verdict_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
-from ingest.adapters.alerting.webhook import RedisNotifiedReleases
 from ingest.adapters.catalogue.retention_preview import tenants_with_blocks
-from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.notification import Message, ReleaseWatch
+from ingest.insights.releases.verdicts import ReleaseVerdicts
+from ingest.profiles.retention_rules import periods_of
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring import processes, receivers
 
 log = structlog.get_logger(__name__)
 
 
-def notify_releases(comparer: Comparer) -> None:
+def notify_releases(verdicts: ReleaseVerdicts) -> None:
     """Send notifications of all tenants' new releases. Errors are logged, and the next run retries."""
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK):
-        _notify(endpoint, comparer)
+        _notify(endpoint, verdicts)
+
+
+def delete_expired() -> None:
+    """Apply retention and deletions to the stored verdicts. Errors are logged."""
+    try:
+        verdict_records.delete_expired(lambda tenant: periods_of(processes.get_limits(tenant)), _now_ms())
+        release_outbox.delete_expired(_now_ms())
+    except UnavailableError as error:
+        log.warning("verdicts_not_expired", problem=str(error))
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 class _WebhookUnavailableError(Exception):
     """The webhook is down. This error aborts the run, because every further message would block the worker."""
 
 
-def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:
+def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> None:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
         subject = NotificationSubject(tenant, message["service_name"])
@@ -41,12 +55,12 @@ def _notify(endpoint: ReceiverEndpoint, comparer: Comparer) -> None:
 
     watch = ReleaseWatch(
         processes.get_querier(),
-        comparer,
+        verdicts,
         processes.get_releases(),
-        RedisNotifiedReleases(processes.get_redis()),
+        release_outbox.OrmReleaseOutbox(processes.get_redis(), _now_ms),
         send,
         endpoint.escape,
-        lambda: time.time_ns() // 1_000_000,
+        _now_ms,
     )
     try:
         tenants = tenants_with_blocks()

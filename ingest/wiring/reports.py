@@ -24,7 +24,7 @@ from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers
-from ingest.wiring.calls import get_call_costs
+from ingest.wiring.calls import get_call_costs, get_verdicts
 from ingest.wiring.metrics import get_comparer
 
 log = structlog.get_logger(__name__)
@@ -49,6 +49,7 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
         _repositories(tenant),
         lambda: time.monotonic() < until,
         get_call_costs(),
+        get_verdicts(),
     )
     return reporter.report(service, period)
 

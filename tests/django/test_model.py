@@ -48,3 +48,4 @@ def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed
             history.append(operation)
             assert not readers.differences, "\n".join([*history, *map(str, readers.differences[:10])])
     assert not [name for name in READERS if not readers.compared[name]], "these readers never met any data"
+    assert deployment.network.reads["sums"]

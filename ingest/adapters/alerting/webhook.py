@@ -1,8 +1,7 @@
-"""Posts notifications to receivers, and tracks which releases have been announced."""
+"""Posts notifications to receivers."""
 
 from __future__ import annotations
 
-import hashlib
 import ssl
 import time
 from collections.abc import Mapping
@@ -10,13 +9,9 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
-import redis
 import urllib3
 
 from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, bounded_pool
-from ingest.adapters.redis.keys import NOTIFIED_PREFIX
-from ingest.insights.releases.detection import Release
-from ingest.querier.types import UnavailableError
 from ingest.text.networks import NetworkBlocklist
 from ingest.text.urls import ServerUrl
 
@@ -27,7 +22,6 @@ _MAX_RETRY_AFTER_SECONDS: Final = 3600
 _ANY_NETWORK: Final = NetworkBlocklist()
 #: How much of a response body is read. Enough for an error message.
 _MAX_READ_BYTES: Final = 1000
-_TTL_SECONDS: Final = 30 * 86_400
 
 _CREDENTIALS: Final = (
     "The receiver rejects the credentials",
@@ -160,32 +154,3 @@ def connection_failure(error: Exception, deadline: float) -> DeliveryResult:
         reason = getattr(cause, "strerror", None) or ""
     problem = f"The receiver cannot be reached: {reason}." if reason else f"{_NO_HTTP[0]}."
     return DeliveryResult(problem=problem, advice=_AWAY)
-
-
-class RedisNotifiedReleases:
-    """Tracks in Redis which releases have been announced.
-
-    Implements :class:`ingest.insights.releases.notification.NotifiedReleases`.
-    """
-
-    def __init__(self, client: redis.Redis) -> None:
-        self._client = client
-
-    def has(self, tenant: str, release: Release) -> bool:
-        """Return whether a message about the release was sent."""
-        try:
-            return bool(self._client.exists(_key(tenant, release)))
-        except redis.RedisError as error:
-            raise UnavailableError(f"Redis does not respond: {error}") from error
-
-    def add(self, tenant: str, release: Release) -> None:
-        """Record that a message about the release was sent. The record expires after 30 days."""
-        try:
-            self._client.set(_key(tenant, release), "", ex=_TTL_SECONDS)
-        except redis.RedisError as error:
-            raise UnavailableError(f"Redis does not respond: {error}") from error
-
-
-def _key(tenant: str, release: Release) -> str:
-    names = msgspec.json.encode([tenant, release.service_name, release.before, release.value])
-    return NOTIFIED_PREFIX + hashlib.blake2b(names, digest_size=16).hexdigest()

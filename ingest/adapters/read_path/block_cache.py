@@ -16,12 +16,12 @@ from pathlib import Path
 from ingest.adapters.read_path.block_copies import BlockCopies
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.query_executor.messages import BlockRef
-from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.open_blocks import OpenBlocks
 from ingest.storage.block.reader import Block, parse_meta
 from ingest.storage.block.sample_cache import SampleCache
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import StorageError
+from ingest.storage.sums.reader import SumBlock
 
 #: Total memory that open blocks may use between reads. An hour of 500 Python workers needs about 55 MiB for series
 #: and footers, and a query for a gauge opens three hours.
@@ -102,15 +102,16 @@ class BlockCache:
         """Return the block, opening it if necessary. Raises StorageError or OSError."""
         with self._lock:
             block = self._open.get(ref.tenant, ref.part_id)
+        kind = SumBlock if ref.has_sums else Block
         if isinstance(self._source, BlockCopies):
             directory, fetch = self._source.folder / ref.part_id, partial(self._source.fetch, ref)
             if block is None:
-                fetch(META_FILE)
-                block = Block(directory, parse_meta(directory), self._samples, fetch)
+                fetch(kind.meta_file)
+                block = kind(directory, parse_meta(directory, kind.meta_file), self._samples, fetch)
             for entry in block.meta.files if block.meta.is_of_samples else ():  # their reader opens files by path
                 fetch(entry.path)
         elif block is None:
-            block = Block.open(self._source / ref.prefix / ref.part_id, self._samples)
+            block = kind.open(self._source / ref.prefix / ref.part_id, self._samples)
         if block.tenant != ref.tenant:
             raise StorageError(f"block {ref.part_id} and its catalogue row name different tenants")
         return block

@@ -93,7 +93,7 @@ class BlockWorker:
         try:
             damaged: list[str] = []
             with reading_while(_cancellation_check(self._client, chosen.request_name)):
-                blocks = self._cache.each(request.blocks, damaged, unreachable)
+                blocks = self._cache.each(request.sums or request.blocks, damaged, unreachable)
                 result: ReadReply | str = execute_on_blocks(request, blocks, damaged)
             if isinstance(result, ReadReply) and result.damaged:
                 outcome = ReadOutcome.FAILED
@@ -109,7 +109,8 @@ class BlockWorker:
         self._on_read(outcome)
         if isinstance(result, ReadReply) and result.damaged:
             log.warning("blocks_unreadable", blocks=result.damaged)
-            if notes := [note for note in result.damaged if note.partition(" ")[0] not in unreachable]:
+            notes = [note for note in result.damaged if note.partition(" ")[0] not in unreachable]
+            if notes and not request.sums:  # sums are rebuilt without the operator
                 note_unreadable(self._client, notes)
 
 

@@ -28,6 +28,7 @@ def check_releases(scope: CheckScope, last: CheckResult[Assessments]) -> CheckRe
         scope.now_ms,
         known,
         scope.matchers,
+        verdicts=sources.verdicts,
         incidents_ms=[
             rise.since_ms
             for rise in rises

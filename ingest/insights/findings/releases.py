@@ -36,11 +36,13 @@ from ingest.insights.releases.analysis.summary import further_causes, sentence
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import release_status
+from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.service import Querier
+from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import Selection, whole
 from ingest.text.statements import short_statement
 from ingest.text.units import counted
@@ -124,6 +126,7 @@ def judge_releases(
     known: Mapping[str, ReleaseAssessment],
     matchers: tuple[Matcher, ...] = (),
     incidents_ms: Collection[int] = (),
+    verdicts: ReleaseVerdicts | None = None,
 ) -> dict[str, ReleaseAssessment]:
     """Assess the releases of the services that ``matchers`` select. The result is keyed by service and version.
 
@@ -152,7 +155,10 @@ def judge_releases(
         for cpu_type, every in zip(types, recent, strict=True) if is_due else ():
             before, after = _sides(cpu_type, release, label, tenant, until_ms)
             if (profiles := whole(querier.count(after))) >= max(1, 2 * last.profiles):
-                comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
+                with sharing_reads():  # the verdict also has changes that are too small for a finding
+                    comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
+                    if verdicts is not None:
+                        verdicts.judge(before, after, release.first_seen_ms)
                 if (grown := slower(comparison)) is not None:
                     is_rollback = release_status(querier, every, label, release).is_rollback
                     findings = list(_ReleaseFindings(querier, release, is_rollback, before, after).of(grown, draw))

@@ -17,6 +17,7 @@ from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Releases
+from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher
@@ -77,6 +78,7 @@ class CheckSources:
     kinds: CallKinds
     hours: HourlySeriesCache = field(default_factory=HourlySeriesCache)
     durations: DurationHistory = field(default_factory=DurationHistory)
+    verdicts: ReleaseVerdicts | None = None
     draw: Draw = lambda _expr, _label: None
     alert_charts: Callable[[], dict[str, Sparkline]] = dict
     last_pushes_ms: Callable[[], Mapping[str, int]] = dict  #: by service

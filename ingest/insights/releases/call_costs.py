@@ -23,8 +23,8 @@ from ingest.insights.calls.steps import PROFILE_MS, SHORT_PERIOD_MS, step_length
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.call_comparer import CallComparer
 from ingest.insights.releases.detection import Release, Releases
-from ingest.insights.releases.notification import SMALLEST_CHANGE
 from ingest.insights.releases.packages import Packages
+from ingest.insights.releases.verdicts import SMALLEST_CHANGE
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher

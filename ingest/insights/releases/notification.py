@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
-from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.insights.releases.analysis.comparison import Comparison
 from ingest.insights.releases.analysis.documents import function_document, handler_document
 from ingest.insights.releases.analysis.summary import caveat, sentence
-from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import ReleaseStatus, release_status
+from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
@@ -23,33 +23,34 @@ from ingest.time_units import MS_PER_MINUTE
 LOOK_BACK_MS: Final = 6 * 60 * MS_PER_MINUTE
 #: Warm-up time before a release is evaluated.
 WARM_UP_MS: Final = 30 * MS_PER_MINUTE
-#: Smallest change that is reported, as a share of the service's CPU time.
-SMALLEST_CHANGE: Final = 0.01
 #: Maximum number of functions per notification.
 _MAX_FINDINGS: Final = 5
 
 Message = Mapping[str, Any]
 
 
-class NotifiedReleases(Protocol):
+class ReleaseOutbox(Protocol):
     """Stores which releases have been reported. All methods may raise UnavailableError."""
 
-    def has(self, tenant: str, release: Release) -> bool:
+    def is_sent(self, tenant: str, release: Release) -> bool:
         """Return whether a message about the release was sent."""
 
-    def add(self, tenant: str, release: Release) -> None:
+    def try_lease(self, tenant: str, release: Release) -> bool:
+        """Return whether this worker may send the message now. False if another one is sending it, or has sent it."""
+
+    def record_sent(self, tenant: str, release: Release) -> None:
         """Record that the release was reported. The record must be retained for longer than ``LOOK_BACK_MS``."""
 
 
 class ReleaseWatch:
-    """Compares each new release with the previous release."""
+    """Sends the verdict on each new release."""
 
     def __init__(
         self,
         querier: Querier,
-        comparer: Comparer,
+        verdicts: ReleaseVerdicts,
         releases: Releases,
-        notified: NotifiedReleases,
+        outbox: ReleaseOutbox,
         send: Callable[[Message], bool],
         escape: Escape,
         now_ms: Callable[[], int],
@@ -60,9 +61,9 @@ class ReleaseWatch:
         ``escape`` escapes names for the receiver's markup language.
         """
         self._querier = querier
-        self._comparer = comparer
+        self._verdicts = verdicts
         self._releases = releases
-        self._notified = notified
+        self._outbox = outbox
         self._send = send
         self._escape = escape
         self._now_ms = now_ms
@@ -79,7 +80,7 @@ class ReleaseWatch:
                 continue
             every = Selection((tenant,), (), one, start_ms, now_ms)
             for release in self._releases.of(every, label).value:
-                if now_ms - release.first_seen_ms >= WARM_UP_MS and not self._notified.has(tenant, release):
+                if now_ms - release.first_seen_ms >= WARM_UP_MS and not self._outbox.is_sent(tenant, release):
                     self._notify(every, release, label)
 
     def _notify(self, every: Selection, release: Release, label: str) -> None:
@@ -94,12 +95,14 @@ class ReleaseWatch:
             )
             for value in (release.before, release.value)
         )
-        found = self._comparer.compare(before, after, SMALLEST_CHANGE).value
-        if found.verdict is ComparisonVerdict.UNSURE:
+        # The first hours of a quiet service may have too few profiles.
+        verdicts, deploy = self._verdicts, (before, after, release.first_seen_ms)
+        if (verdict := verdicts.current(*deploy) or verdicts.judge(*deploy)) is None:
             return
-        status = release_status(self._querier, every, label, release)
-        if self._send(message_of(every.tenants[0], release, status, found, every.profile_type, self._escape)):
-            self._notified.add(every.tenants[0], release)
+        tenant, status = every.tenants[0], release_status(self._querier, every, label, release)
+        message = message_of(tenant, release, status, verdict.comparison, every.profile_type, self._escape)
+        if self._outbox.try_lease(tenant, release) and self._send(message):
+            self._outbox.record_sent(tenant, release)
 
 
 def message_of(

@@ -8,8 +8,9 @@ from ingest.insights.findings.findings import difference, explore
 from ingest.insights.releases.analysis.call_summary import describe_handler
 from ingest.insights.releases.analysis.comparison import ChangeKind, FunctionChange
 from ingest.insights.releases.analysis.summary import MAX_DESCRIBED, caveat, sentence
+from ingest.insights.releases.verdicts import SMALLEST_CHANGE
 from ingest.insights.reports.document import Column, Content, Document, Section, Table, Text, table
-from ingest.insights.reports.explanation import SMALLEST_CHANGE, Explanation, Line
+from ingest.insights.reports.explanation import Explanation, Line
 from ingest.insights.reports.pictures import FlameGraphPicture, flames
 from ingest.insights.reports.wording import Style, format_time, number
 from ingest.profiles.labels.selector import selector_text

@@ -10,6 +10,7 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
 from ingest.insights.releases.analysis.thresholds import ABSENT_SHARE
 from ingest.insights.releases.comparer import Comparer
+from ingest.insights.releases.verdicts import SMALLEST_CHANGE
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
@@ -18,8 +19,6 @@ from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
 
-#: Smallest change in share that is reported.
-SMALLEST_CHANGE: Final = 0.01
 _MAX_FUNCTIONS: Final = 5
 _MAX_LINES: Final = 3
 #: Lines with a smaller fraction of their function's total are omitted.

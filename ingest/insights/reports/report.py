@@ -14,6 +14,7 @@ from ingest.insights.findings.thresholds import MIN_CORES, MORE_THAN_USUAL
 from ingest.insights.releases.call_costs import CallCosts, CallTable
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release
+from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.insights.reports.explanation import Explainer, Explanation
 from ingest.insights.service_stats.usage import Period, Steps, Usage, UsageReader, average
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
@@ -105,6 +106,7 @@ class Reporter:
     repositories: Sequence[RepositoryRule]
     has_time: Callable[[], bool]  #: whether there is time for another comparison
     call_costs: CallCosts | None = None
+    verdicts: ReleaseVerdicts | None = None
 
     def report(self, service: str, requested: Period) -> Report:
         """Build a report. Raises QueryRejectedError or UnavailableError if the usage cannot be read.
@@ -127,7 +129,7 @@ class Reporter:
         for one in candidates[:MAX_COMPARED]:
             if self.has_time():
                 with _noting(failures):
-                    events.append(Event(one, explainer.compared(one.left, one.right)))
+                    events.append(self._judged(one) or Event(one, explainer.compared(one.left, one.right)))
         left_out = len(candidates) - len(events)
         # Do not report a rise separately if a slower release explains it.
         slower = {one.of.usage.name for one in events if one.of.release and (one.added_cores or 0.0) > 0}
@@ -146,6 +148,15 @@ class Reporter:
                 with _noting(failures):
                     report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
         return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
+
+    def _judged(self, candidate: Candidate) -> Event | None:
+        """Return the event of a release that has a stored verdict."""
+        if self.verdicts is None or candidate.release is None:
+            return None
+        verdict = self.verdicts.stored(candidate.left, candidate.right, candidate.release.first_seen_ms)
+        if verdict is None:
+            return None
+        return Event(candidate, Explanation(*verdict.sides(candidate.left, candidate.right), verdict.comparison))
 
     def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
         releases = usage.releases(period, period.from_ms)

@@ -197,7 +197,7 @@ def _change(event: Event, report: Report, style: Style) -> Section:
 def _others(report: Report, style: Style) -> Section | None:
     rows: list[list[Content]] = [
         [
-            Text(_title(one, style), style.url(difference(one.of.left, one.of.right))),
+            Text(_title(one, style), style.url(difference(one.explanation.left, one.explanation.right))),
             _since(one, report.period, style),
             comparison_summary(one.explanation, style),
         ]

@@ -6,7 +6,7 @@ import functools
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, ClassVar, Final, Protocol
 
 import numpy as np
 
@@ -67,6 +67,8 @@ class Block:
     if the data is invalid.
     """
 
+    meta_file: ClassVar[str] = META_FILE
+
     def __init__(
         self, directory: Path, meta: BlockMeta, sample_cache: SampleCache | None = None, fetch: Fetch | None = None
     ) -> None:
@@ -88,7 +90,7 @@ class Block:
     @classmethod
     def open(cls, directory: Path, sample_cache: SampleCache | None = None) -> Block:
         """Open the block in ``directory``, which is named by its ULID. Checks the metadata and all file sizes."""
-        return cls(directory, read_meta(directory), sample_cache)
+        return cls(directory, read_meta(directory, cls.meta_file), sample_cache)
 
     @property
     def part_id(self) -> str:
@@ -139,6 +141,11 @@ class Block:
     @property
     def has_label_sets(self) -> bool:
         return self.meta.has_label_sets
+
+    @property
+    def profiles_column(self) -> str:
+        """The column with the number of profiles in each row. Empty if every row is one profile."""
+        return "label_set_count" if self.has_label_sets else ""
 
     @property
     def label_sets(self) -> StoredLabels | None:
@@ -391,7 +398,7 @@ class Block:
             with self._files.reading(schema.PROFILES):
                 for group in missing:
                     check_wanted()
-                    self._rows[group] = read_rows(file, group, self.meta.stats.series, self.has_label_sets)
+                    self._rows[group] = read_rows(file, group, self.meta.stats.series, self.profiles_column)
                     self._rows_bytes += self._rows[group].memory_bytes
                 return joined([self._rows[group] for group in groups])
 
@@ -401,18 +408,18 @@ class Block:
         return read_samples(self.meta, open_file, group, self._row_columns([group]).total, with_spans, with_traces)
 
 
-def parse_meta(directory: Path) -> BlockMeta:
+def parse_meta(directory: Path, name: str = META_FILE) -> BlockMeta:
     """Read and validate a block's ``meta.json``. Raises BlockDamagedError."""
     try:
-        with (directory / META_FILE).open("rb") as file:
+        with (directory / name).open("rb") as file:
             return BlockMeta.from_json(file.read(_MAX_META_BYTES), directory.name)
     except OSError as error:
-        raise BlockDamagedError(directory.name, META_FILE, error.strerror or str(error)) from error
+        raise BlockDamagedError(directory.name, name, error.strerror or str(error)) from error
 
 
-def read_meta(directory: Path) -> BlockMeta:
+def read_meta(directory: Path, name: str = META_FILE) -> BlockMeta:
     """Like :func:`parse_meta`, but also check the sizes of the data files."""
-    block, meta = directory.name, parse_meta(directory)
+    block, meta = directory.name, parse_meta(directory, name)
     for entry in meta.files:
         try:
             size = (directory / entry.path).stat().st_size

@@ -89,13 +89,13 @@ def _range_of(chunk: Any, otherwise: tuple[int, int]) -> tuple[int, int]:
     return (statistics.min, statistics.max) if statistics is not None and statistics.has_min_max else otherwise
 
 
-def read_rows(file: Any, group: int, series: int, has_label_sets: bool) -> RowColumns:
+def read_rows(file: Any, group: int, series: int, profiles_column: str) -> RowColumns:
     """Read the row metadata of one row group.
 
     ``series`` is the number of series in the block. Raises ValueError if the rows are unsorted or a series index is out
     of range.
     """
-    table = file.read_row_group(group, columns=_COLUMNS + ["label_set_count"] * has_label_sets, use_threads=False)
+    table = file.read_row_group(group, columns=_COLUMNS + [profiles_column] * bool(profiles_column), use_threads=False)
     ids = id_halves(table["profile_id"])
     rows = RowColumns(
         series=column(table, "series_index", np.uint32),
@@ -103,7 +103,7 @@ def read_rows(file: Any, group: int, series: int, has_label_sets: bool) -> RowCo
         id_hi=np.ascontiguousarray(ids[:, 0]),
         id_lo=np.ascontiguousarray(ids[:, 1]),
         total=column(table, "total_value", np.int64),
-        profiles=column(table, "label_set_count", np.uint32) if has_label_sets else np.ones(len(ids), np.uint32),
+        profiles=column(table, profiles_column, np.uint32) if profiles_column else np.ones(len(ids), np.uint32),
     )
     if not len(ids) == len(rows.series) == file.metadata.row_group(group).num_rows:
         raise ValueError(f"row group {group}: columns of unequal length")

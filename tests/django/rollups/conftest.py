@@ -161,7 +161,7 @@ class Scene:
         if BUCKET in requests:
             request = requests[BUCKET]
             self.reads.append((request.op, len(request.blocks)))
-            replies[BUCKET] = execute_on_blocks(request, cache.each(request.blocks, []), [])
+            replies[BUCKET] = execute_on_blocks(request, cache.each(request.sums or request.blocks, []), [])
         return replies
 
     def missing(self) -> list[tuple[int, int]]:

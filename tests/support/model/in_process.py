@@ -10,6 +10,7 @@ import itertools
 import math
 import shutil
 import time
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -29,6 +30,7 @@ from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.maintenance.sums import plan as sum_plan
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
@@ -65,6 +67,7 @@ class _Network:
     def __init__(self, blocks: BlockCache) -> None:
         self.stores: dict[str, IngesterStore] = {}
         self.backlog: dict[str, list[bytes]] = {}  #: payloads queued for each ingester that is unreachable
+        self.reads: Counter[str] = Counter()  #: how many blocks of profiles and of sums the workers have read
         self._blocks = blocks
         batch_ids = map(str, itertools.count())
         self.batcher = Batcher(self, lambda: next(batch_ids), time.monotonic, 64 * _MIB, 60)
@@ -87,6 +90,9 @@ class _Network:
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(INGESTERS, (), {ingester: f"zone-of-{ingester}" for ingester in INGESTERS}, 3)
+
+    def has_stopped(self, ingester: str) -> bool:
+        return False
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
@@ -114,7 +120,8 @@ class _Network:
 
     def _read_blocks(self, request: ReadRequest) -> ReadReply:
         damaged: list[str] = []
-        reply = execute_on_blocks(request, self._blocks.each(request.blocks, damaged), damaged)
+        self.reads.update(profiles=len(request.blocks), sums=len(request.sums))
+        reply = execute_on_blocks(request, self._blocks.each(request.sums or request.blocks, damaged), damaged)
         return decode_reply(encode_reply(reply))
 
 
@@ -181,6 +188,7 @@ class InProcessDeployment:
         self.now_ms += 1  # so that these jobs are later than the previous operation
         outcomes = [(done.outcome, done.reason) for done in compaction.carry_out_all()]
         assert set(outcomes) <= {("done", "")}
+        compaction.get_sum_maintenance().run()
         self._run_retention()
 
     def wait_until_due(self, time_ms: int) -> None:
@@ -229,6 +237,7 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
         deployment = InProcessDeployment(folder, now_ms)
         network, revision = deployment.network, tenant_records.revision
         patch.setattr(time, "time_ns", deployment.now_ns)
+        patch.setattr(sum_plan, "MIN_ROWS", 1)
         patch.setattr(retention, "uptime_ns", deployment.now_ns)
         patch.setattr(tenant_records, "revision", lambda: replace(revision(), now_ms=deployment.now_ms))
         patch.setattr(processes, "RedisSources", lambda *_: network)

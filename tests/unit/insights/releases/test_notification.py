@@ -9,6 +9,7 @@ import pytest
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
+from ingest.insights.releases.verdicts import ReleaseVerdict, ReleaseVerdicts
 from ingest.profiles.comparison_side import SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryResult, Selection, SourceReport, TimeSeries
@@ -32,6 +33,7 @@ class Scene:
 
     verdict: Comparison = SLOWER
     release: Release = RELEASE
+    stored: ReleaseVerdict | None = None
     is_reachable: bool = True
     last_seen_ms: dict[str, int] = field(default_factory=dict)
     compared: list[tuple[Selection, Selection]] = field(default_factory=list)
@@ -53,10 +55,22 @@ class Scene:
         lines = [TimeSeries((("version", value),), [at], [1.0]) for value, at in self.last_seen_ms.items()]
         return QueryResult(tuple(lines), SourceReport(), 0)
 
-    def has(self, tenant, release):
+    def is_sent(self, tenant, release):
         return (tenant, release) in self.notified
 
-    def add(self, tenant, release):
+    def try_lease(self, tenant, release):
+        return True
+
+    def reads_all_of(self, sel):
+        return True
+
+    def get(self, before, after):
+        return self.stored
+
+    def put(self, before, after, verdict):
+        self.stored = verdict
+
+    def record_sent(self, tenant, release):
         self.notified.add((tenant, release))
 
     def send(self, message: Message) -> bool:
@@ -64,7 +78,8 @@ class Scene:
         return self.is_reachable
 
     def check(self) -> None:
-        ReleaseWatch(self, self, self, self, self.send, escape_for(""), lambda: NOW_MS).check("team-a", "version")
+        verdicts = ReleaseVerdicts(self, self, self, lambda: NOW_MS)
+        ReleaseWatch(self, verdicts, self, self, self.send, escape_for(""), lambda: NOW_MS).check("team-a", "version")
 
 
 def test_release_is_compared_with_its_predecessor_and_notified_once() -> None:
@@ -112,7 +127,7 @@ def test_an_undelivered_message_is_retried() -> None:
     scene.is_reachable = True
     scene.check()
     scene.check()
-    assert len(scene.messages) == 2
+    assert (len(scene.messages), len(scene.compared)) == (2, 1)
 
 
 def test_a_message_about_a_release_that_was_rolled_back_says_so() -> None:

@@ -1,0 +1,92 @@
+"""The manifests of sum blocks in the database."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+import msgspec
+from django.db.models import Sum
+
+from ingest.adapters.catalogue.deletion_records import dated_deletions
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.db.database import database, rows_of
+from ingest.maintenance.retention.plan import BlockState
+from ingest.maintenance.sums import plan
+from ingest.maintenance.sums.service import StoredDay
+from ingest.models import BlockRecord, SumRecord
+from ingest.querier.types import UnavailableError
+from ingest.storage.sums.manifest import BlockSpan, Manifest
+from ingest.time_units import NS_PER_MS
+
+_MANIFESTS = f"SELECT day, manifest FROM {SumRecord._meta.db_table} WHERE tenant = %s AND day >= %s AND day < %s"
+_BLOCKS = f"""
+    SELECT ulid, prefix, min_time_ns, max_time_ns, "rows", size_bytes, level, deletions_ms
+    FROM {BlockRecord._meta.db_table}
+    WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s AND state = '{BlockState.KEPT}'
+"""
+_decoder = msgspec.msgpack.Decoder(Manifest)
+
+
+class OrmSums:
+    """Implements ``SumCatalogue`` for queries and ``SumRecords`` for workers. Methods raise UnavailableError."""
+
+    def now_ns(self) -> int:
+        with database(UnavailableError):
+            return database_now_ns()
+
+    def manifests(self, tenant: str, days: range) -> Mapping[int, Manifest]:
+        with database(UnavailableError):
+            return {day: _decoded(data) for day, data in rows_of(_MANIFESTS, tenant, days.start, days.stop)}
+
+    def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockSpan]:
+        with database(UnavailableError):
+            deletions, rows = dated_deletions(tenant, start_ns, end_ns), rows_of(_BLOCKS, tenant, start_ns, end_ns)
+        blocks = []
+        for ulid, prefix, first_ns, last_ns, count, size_bytes, level, applied_ms in rows:
+            is_pending = any(
+                applied_ms < at_ms and deletion.overlaps(first_ns, last_ns) for at_ms, deletion in deletions
+            )
+            blocks.append(BlockSpan(ulid, prefix, first_ns, last_ns, count, size_bytes, level > 1, is_pending))
+        return blocks
+
+    def mark_suspect(self, tenant: str, days: Collection[int]) -> None:
+        with database(UnavailableError):
+            SumRecord.objects.filter(tenant=tenant, day__in=days, is_suspect=False).update(is_suspect=True)
+
+    def tenants(self) -> Sequence[str]:
+        sizes = BlockRecord.objects.filter(state=BlockState.KEPT).order_by().values("tenant").annotate(all=Sum("rows"))
+        with database(UnavailableError):
+            large = sizes.filter(all__gte=plan.MIN_ROWS).values_list("tenant", flat=True)
+            return sorted({*large, *SumRecord.objects.values_list("tenant", flat=True).distinct()})
+
+    def days(self, tenant: str) -> Mapping[int, StoredDay]:
+        with database(UnavailableError):
+            return {row.day: _stored(row) for row in SumRecord.objects.filter(tenant=tenant)}
+
+    def try_lease(self, tenant: str, day: int, until_ms: int) -> StoredDay | None:
+        rows, now_ms = SumRecord.objects.filter(tenant=tenant, day=day), self.now_ns() // NS_PER_MS
+        with database(UnavailableError):
+            SumRecord.objects.bulk_create([SumRecord(tenant=tenant, day=day)], ignore_conflicts=True)
+            # A lease that would outlast a new one was taken before the clock was set back.
+            free = rows.exclude(lease_ms__gt=now_ms, lease_ms__lte=2 * until_ms - now_ms)
+            return _stored(rows.get()) if free.update(lease_ms=until_ms) else None
+
+    def save(self, tenant: str, day: int, leased_until_ms: int, stored: StoredDay) -> None:
+        rows = SumRecord.objects.filter(tenant=tenant, day=day, lease_ms=leased_until_ms)
+        with database(UnavailableError):
+            if stored == StoredDay():
+                rows.delete()
+            else:
+                rows.update(**stored._asdict() | {"manifest": msgspec.msgpack.encode(stored.manifest)})
+
+
+def _stored(row: SumRecord) -> StoredDay:
+    return StoredDay(_decoded(row.manifest), row.lease_ms, row.is_suspect)
+
+
+def _decoded(data: bytes) -> Manifest:
+    """A manifest that this release cannot read counts as empty, so its day is summed again."""
+    try:
+        return _decoder.decode(data)
+    except msgspec.DecodeError:
+        return Manifest()

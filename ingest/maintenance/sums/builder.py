@@ -1,0 +1,152 @@
+"""Writes the next version of a day's sum blocks: the previous version without its stale hours, plus the new hours."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import structlog
+
+from ingest.maintenance.sums.plan import DayUpdate
+from ingest.profiles.labels.selector import Matcher, matchers_to_json
+from ingest.profiles.stacks.columns import U64
+from ingest.storage.block.errors import BlockDamagedError
+from ingest.storage.block.meta import COMPACTED, BlockMeta
+from ingest.storage.block.reader import Block, parse_meta
+from ingest.storage.block.shipper import block_key
+from ingest.storage.block.writer import BlockIdentity, write_block
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.storage.merge.compact import compact
+from ingest.storage.merge.errors import CompactionTooLargeError
+from ingest.storage.parts.deletions import Deletion
+from ingest.storage.sums.content import (
+    NotSummableError,
+    SummedContent,
+    check_distinct,
+    hourly_integrals,
+    hourly_sums,
+    row_hashes,
+)
+from ingest.storage.sums.manifest import BlockSpan, HourIndex, HourKey, Manifest, SummedHour, sums_folder
+from ingest.storage.sums.reader import LABEL_INTEGRAL, SumBlock
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+
+log = structlog.get_logger(__name__)
+
+#: The sums of a block are stored if they have at most this share of its size, or at most this size per hour.
+MAX_SHARE: Final = 1 / 4
+SMALL_BYTES: Final = 256 << 10
+
+_UNUSABLE: Final = (BlockDamagedError, ObjectNotFoundError, NotSummableError, CompactionTooLargeError)
+
+
+@dataclass(frozen=True, slots=True)
+class DayBuilder:
+    """One update of one tenant and day. Methods raise StorageError and OSError."""
+
+    tenant: str
+    day: int
+    index: HourIndex
+    labels: Collection[str]  #: retained if possible, beside those of calls
+    bucket: Bucket
+    scratch: Path  #: an empty folder
+    new_ulid: Callable[[], str]
+
+    def updated(self, previous: Manifest, update: DayUpdate) -> Manifest:
+        """Upload the new sum blocks and return their manifest. If the previous ones are damaged, that is empty."""
+        hours = [hour for hour in previous.hours if hour.key not in update.stale]
+        try:
+            blocks = [self._download(sums_folder(self.tenant, self.day), ulid, SumBlock) for ulid in previous.blocks]
+            if update.stale or not update.due:  # an update without changes verifies the blocks
+                blocks = self._merged(blocks if hours else [], update.stale)
+            for keys in self._batches(update.due):
+                pieces, dropped = self._summed(keys)
+                blocks += pieces
+                hours += (SummedHour(key, self.index.checksum(key), dropped) for key in keys)
+            metas = [block.meta for block in (self._merged(blocks, ()) if update.due else blocks)]
+        except (BlockDamagedError, ObjectNotFoundError) as error:
+            log.warning("sums_damaged", tenant=self.tenant, day=self.day, problem=str(error))
+            return Manifest()
+        except CompactionTooLargeError as error:
+            log.info("hours_not_summed", tenant=self.tenant, day=self.day, reason=str(error))
+            return Manifest(hours=tuple(SummedHour(hour.key, hour.checksum, None) for hour in hours))
+        for meta in metas:
+            self._upload(meta)
+        return Manifest({meta.ulid: meta.size_bytes for meta in metas}, tuple(hours))
+
+    def _batches(self, due: Sequence[HourKey]) -> Iterable[list[HourKey]]:
+        """Group the hours that have the same blocks, and all integrals, so that each group reads its blocks once."""
+        batches: dict[int | None, list[HourKey]] = {}
+        for key in due:
+            batches.setdefault(None if key.is_integral else self.index.checksum(key), []).append(key)
+        return batches.values()
+
+    def _summed(self, keys: Sequence[HourKey]) -> tuple[list[Block], frozenset[str] | None]:
+        """Return local blocks with the sums of a batch, and :attr:`SummedHour.dropped`."""
+        hours, sources = [key.hour for key in keys], self.index.sources(keys)
+        pieces, dropped = list[Block](), frozenset[str]()
+        try:
+            for sums in self._contents(sources, hours, keys[0].is_integral):
+                dropped |= sums.dropped
+                if sums.content.series:
+                    identity = BlockIdentity(self.new_ulid(), self.tenant, COMPACTED, 0)
+                    pieces.append(
+                        Block(self.scratch / identity.ulid, write_block(sums.content, identity, self.scratch))
+                    )
+            source_bytes = sum(block.size_bytes * min(1, len(hours) / len(block.hours)) for block in sources)
+            if sum(piece.size_bytes for piece in pieces) > max(MAX_SHARE * source_bytes, SMALL_BYTES * len(hours)):
+                raise NotSummableError("the sums are not much smaller than the profiles")
+        except _UNUSABLE as error:
+            log.info("hours_not_summed", tenant=self.tenant, day=self.day, hours=len(hours), reason=str(error))
+            return [], None
+        return pieces, dropped
+
+    def _contents(self, sources: Sequence[BlockSpan], hours: list[int], is_integral: bool) -> Iterator[SummedContent]:
+        if is_integral:
+            yield hourly_integrals(self._opened(sources), hours, self.labels)
+            return
+        hashes: list[U64] = [np.zeros(0, np.uint64)]
+        for block in self._opened(sources):
+            yield hourly_sums(block, hours, self.labels)
+            if len(sources) > 1:
+                rows = block.rows(np.arange(len(block.series)), hours[0] * NS_PER_HOUR, (hours[-1] + 1) * NS_PER_HOUR)
+                hashes.append(row_hashes(block, rows))
+        check_distinct(*hashes)
+
+    def _merged(self, blocks: Sequence[Block], without: Iterable[HourKey]) -> list[Block]:
+        deletions = list(map(_deletion_of, without))
+        metas = compact(blocks, NS_PER_DAY, self.scratch, self.new_ulid, deletions=deletions) if blocks else ()
+        return [Block(self.scratch / meta.ulid, meta) for meta in metas]
+
+    def _opened(self, sources: Sequence[BlockSpan]) -> Iterator[Block]:
+        """Yield the blocks, of which only one is on the local disk at a time."""
+        for source in sources:
+            try:
+                yield self._download(source.prefix, source.ulid, Block)
+            finally:
+                shutil.rmtree(self.scratch / source.ulid, ignore_errors=True)
+
+    def _download(self, prefix: str, ulid: str, kind: type[Block]) -> Block:
+        """Open a block of the bucket. Each file is downloaded when it is first read."""
+        folder = self.scratch / ulid
+        folder.mkdir(exist_ok=True)
+        fetch = cache(lambda name: self.bucket.download(block_key(prefix, ulid, name), folder / name))
+        fetch(kind.meta_file)
+        return Block(folder, parse_meta(folder, kind.meta_file), fetch=fetch)
+
+    def _upload(self, meta: BlockMeta) -> None:
+        prefix = sums_folder(self.tenant, self.day)
+        for file in meta.files:
+            self.bucket.put(block_key(prefix, meta.ulid, file.path), self.scratch / meta.ulid / file.path)
+        self.bucket.put(block_key(prefix, meta.ulid, SumBlock.meta_file), meta.to_json())
+
+
+def _deletion_of(key: HourKey) -> Deletion:
+    matchers = matchers_to_json([Matcher(LABEL_INTEGRAL, "!=" if key.is_integral else "=", "")])
+    return Deletion(matchers, key.hour * NS_PER_HOUR, (key.hour + 1) * NS_PER_HOUR)

@@ -1,0 +1,104 @@
+"""Says which hours a day's sum blocks cover, and from which blocks each hour was computed.
+
+Blocks are immutable. The sums of an hour are therefore exact for as long as the same blocks, and nothing else, overlap
+its *window*. Nothing has to invalidate them: a late profile, a deletion, a compaction and retention all change that
+set. Hours and days are numbered from 1970, in UTC.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+import msgspec
+import xxhash
+
+from ingest.profiles.gauges import LOOK_AHEAD_NS, LOOK_BACK_NS
+from ingest.storage.files.fs import escape_component
+from ingest.time_units import NS_PER_HOUR
+
+HOURS_PER_DAY: Final = 24
+#: The hours around an hour whose timestamps may change its gauges.
+HOURS_BACK: Final = -(-LOOK_BACK_NS // NS_PER_HOUR)
+HOURS_AHEAD: Final = -(-LOOK_AHEAD_NS // NS_PER_HOUR)
+
+
+class HourKey(NamedTuple):
+    """An hour has plain sums of all profile types and, some hours later, time integrals of the gauges."""
+
+    hour: int
+    is_integral: bool
+
+    @property
+    def window(self) -> range:
+        """The hours whose profiles determine these sums."""
+        return range(self.hour - HOURS_BACK * self.is_integral, self.hour + 1 + HOURS_AHEAD * self.is_integral)
+
+
+class SummedHour(msgspec.Struct, array_like=True, frozen=True):
+    key: HourKey
+    checksum: int  #: see :meth:`HourIndex.checksum`
+    #: The labels that were summed over. None if the hour has no sums, because they would be too large or inexact.
+    dropped: frozenset[str] | None
+
+
+class Manifest(msgspec.Struct, array_like=True, frozen=True):
+    """The sums of one tenant and day."""
+
+    blocks: dict[str, int] = {}  #: the size in bytes of each sum block, by ULID
+    hours: tuple[SummedHour, ...] = ()
+
+
+class BlockSpan(NamedTuple):
+    """A block of profiles that is visible to queries."""
+
+    ulid: str
+    prefix: str
+    min_time_ns: int
+    max_time_ns: int  #: inclusive
+    rows: int
+    size_bytes: int
+    is_compacted: bool
+    has_pending_deletion: bool
+
+    @property
+    def hours(self) -> range:
+        return hours_of(self.min_time_ns, self.max_time_ns)
+
+
+class HourIndex:
+    """The blocks of a tenant by hour. An hour is *unsettled* if compaction has yet to process some of its profiles."""
+
+    def __init__(self, blocks: Iterable[BlockSpan], unsettled: Iterable[range] = ()) -> None:
+        self.compacted: dict[int, list[BlockSpan]] = defaultdict(list)
+        self._checksums: dict[int, int] = defaultdict(int)
+        self._unsettled = set(unsettled)  # ranges, because an uncompacted block may span years
+        for block in blocks:
+            if block.has_pending_deletion or not block.is_compacted:
+                self._unsettled.add(block.hours)
+            for hour in block.hours if block.is_compacted else ():
+                self.compacted[hour].append(block)
+                self._checksums[hour] += xxhash.xxh64_intdigest(block.ulid.encode())
+
+    def sources(self, keys: Iterable[HourKey]) -> list[BlockSpan]:
+        """Return the compacted blocks in the windows of ``keys``."""
+        return sorted({block for key in keys for hour in key.window for block in self.compacted.get(hour, ())})
+
+    def checksum(self, key: HourKey) -> int:
+        """Identify the compacted blocks in a window. The checksum of no blocks is 0."""
+        return sum(self._checksums.get(hour, 0) for hour in key.window) % 2**64
+
+    def is_settled(self, key: HourKey) -> bool:
+        window = key.window
+        return not any(hours.start < window.stop and window.start < hours.stop for hours in self._unsettled)
+
+
+def hours_of(min_time_ns: int, max_time_ns: int) -> range:
+    """Return the hours that a range overlaps. Its end is inclusive."""
+    return range(min_time_ns // NS_PER_HOUR, max_time_ns // NS_PER_HOUR + 1)
+
+
+def sums_folder(tenant: str, day: int) -> str:
+    """Return the bucket prefix of a day's sum blocks."""
+    return f"{escape_component(tenant)}/sums/{day}"

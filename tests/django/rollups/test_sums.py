@@ -1,0 +1,208 @@
+"""A query that reads sums returns what it would return from the profiles, whatever has happened to them."""
+
+from __future__ import annotations
+
+import random
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+import pytest
+from django.conf import settings
+
+from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.maintenance.compaction.worker import Compactor
+from ingest.maintenance.sums import builder
+from ingest.maintenance.sums.service import GRACE_MS, LEASE_MS
+from ingest.models import BlockRecord, SumRecord
+from ingest.profiles.labels.profile_type import parse_profile_type
+from ingest.profiles.labels.selector import parse_selector
+from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection
+from ingest.storage.merge.duplicates import NO_ROWS
+from ingest.wiring import compaction, processes
+from tests.support.model.deployment import INGESTERS
+from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.reference import Condition, Query
+from tests.support.model.workload import COUNTERS, CPU, DAY_MS, GAUGES, HOUR_MS, SERVICES, Fleet, Profile, push_request
+from tests.support.profiles.stack_model import read_profile
+
+pytestmark = pytest.mark.django_db
+
+MIDNIGHT_MS = 20_000 * DAY_MS
+START_MS, END_MS = MIDNIGHT_MS - 3 * HOUR_MS, MIDNIGHT_MS + 3 * HOUR_MS
+
+
+class Site:
+    """Six hours around a midnight. Profiles are missing at random, so gauges have holds of all lengths."""
+
+    def __init__(self, deployment: InProcessDeployment, seed: int, share: float) -> None:
+        self.deployment, self.rng = deployment, random.Random(seed)
+        fleet = Fleet(self.rng)
+        profiles = [profile for at in range(START_MS, END_MS, HOUR_MS) for profile in fleet.run(at, at + HOUR_MS)]
+        self.rng.shuffle(profiles)
+        self.pushed, self.late = profiles[: int(share * len(profiles))], profiles[-20:]
+        deployment.advance_to(END_MS + 6 * HOUR_MS)
+        self.push(self.pushed)
+
+    def push(self, profiles: list[Profile]) -> None:
+        for at in range(0, len(profiles), 100):
+            self.deployment.push(push_request(profiles[at : at + 100]))
+
+    def flush(self) -> None:
+        for ingester in INGESTERS:
+            self.deployment.flush(ingester, evict=True)
+
+    def settle(self) -> None:
+        self.flush()
+        self.deployment.compact()
+        self.update_sums()
+
+    def update_sums(self, after_ms: int = GRACE_MS) -> int:
+        self.deployment.now_ms += after_ms
+        return compaction.get_sum_maintenance().run()
+
+    def files(self, name: str = "*.*") -> list[Path]:
+        return sorted(self.deployment.bucket.glob(f"*/sums/*/*/{name}"))
+
+    def check(self, kind: str = CPU, selector: str = "{}", margins_ms=(0, 0), hours=1, by=("version",)) -> Counter[str]:
+        """Compare the results with and without sums. Return how many blocks of each kind the former read."""
+        range_ms = START_MS + margins_ms[0], END_MS - 1 - margins_ms[1]
+        sel = Selection((DEFAULT_TENANT,), parse_selector(selector), parse_profile_type(kind), *range_ms)
+        querier, catalogue, network = processes.get_querier(), processes.get_catalogue(), self.deployment.network
+        expected, before = results(querier.over(catalogue, catalogue.deletions), sel, hours, by), network.reads.copy()
+        exact, averages = results(querier, sel, hours, by)
+        assert exact == expected[0]
+        assert averages == pytest.approx(expected[1], rel=1e-12, abs=1e-3)
+        return network.reads - before
+
+    def check_randomly(self) -> None:
+        choice = self.rng.choice
+        selectors = ["{}", '{version="1.0"}', f'{{service_name="{SERVICES[0]}"}}', '{route!="/cart"}', '{pod=~".*1"}']
+        for kind in (choice(COUNTERS), choice(GAUGES)):
+            self.check(kind)
+            margins_ms = [choice([0, HOUR_MS, -DAY_MS, self.rng.randrange(HOUR_MS)]) for _ in range(2)]
+            self.check(kind, choice(selectors), margins_ms, choice([1, 2, 5]), choice([(), ("route",), ("version",)]))
+
+
+def results(querier: Querier, sel: Selection, hours: int, by: tuple[str, ...]) -> tuple[list, dict]:
+    """Return the integer results of each kind of query, and those that are floats."""
+    step_ms = hours * HOUR_MS
+    stacks, totals = querier.merge_by_location(replace(sel, adds_up=True)), querier.totals(sel, step_ms, by, True)
+    lines = querier.select_series(
+        replace(sel, start_ms=min(sel.end_ms, sel.start_ms + step_ms - 1)), step_ms, by, None, True
+    )
+    listed, table = querier.series(sel, ("service_name", *by)), totals.value
+    cells = zip(table.group, table.step, table.leaf, table.total, strict=True)
+    exact = [read_profile(stacks.value), listed.value]
+    exact += [(table.groups[group], step, table.leaves[leaf], total) for group, step, leaf, total in cells]
+    exact += [(result.profiles, result.sources.complete) for result in (stacks, totals, lines, listed)]
+    points = (
+        (line.labels, *point) for line in lines.value for point in zip(line.timestamps_ms, line.values, strict=True)
+    )
+    return exact, {(labels, time_ms): value for labels, time_ms, value in points}
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with in_process(tmp_path, START_MS) as deployment:
+        yield Site(deployment, seed=0, share=0.04)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "share"), [(1, 0.5), (2, 0.05)])
+def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, seed: int, share: float) -> None:
+    with in_process(tmp_path, START_MS) as deployment:
+        site = Site(deployment, seed, share)
+        site.settle()
+        deletion = Query("", (Condition("version", "=", "1.0"),), START_MS + HOUR_MS // 2, START_MS + HOUR_MS - 1)
+        late = [profile for profile in site.late + site.pushed[:20] if profile.time_ms // HOUR_MS % 24 in (23, 1)]
+        for operation in (
+            lambda: site.push(late),
+            site.flush,
+            lambda: list(compaction.carry_out_all()),
+            site.update_sums,
+            lambda: deployment.delete(deletion),
+            lambda: (deployment.advance_to(END_MS + 4 * DAY_MS), site.settle()),
+            lambda: deployment.expire(MIDNIGHT_MS),
+        ):
+            operation()
+            site.check_randomly()
+        site.update_sums()
+        for kind in (CPU, GAUGES[0]):
+            assert site.check(kind, margins_ms=(3 * HOUR_MS, 0)).keys() == {"sums"}
+
+
+@pytest.mark.slow
+def test_sums_are_removed_with_their_profiles_even_without_compaction(site: Site) -> None:
+    site.settle()
+    assert site.files()
+    assert site.update_sums() == 0
+    settings.INGEST = replace(settings.INGEST, compaction_enabled=False)
+    site.deployment.expire(END_MS + HOUR_MS)
+    site.update_sums()
+    site.update_sums()
+    assert (site.files(), SumRecord.objects.count()) == ([], 0)
+
+
+@pytest.mark.slow
+def test_damaged_or_missing_sums_are_not_used_and_are_rebuilt(site: Site) -> None:
+    site.settle()
+    first, second = site.files("profiles.parquet")
+    first.write_bytes(bytes(200) + first.read_bytes()[200:])
+    shutil.rmtree(second.parent)
+    assert site.check()["profiles"]
+    assert [site.update_sums() for _ in range(3)] == [2, 2, 0]
+    assert site.check().keys() == {"sums"}
+
+
+@pytest.mark.slow
+def test_an_interrupted_update_is_repeated_and_leaves_no_files(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    upload = builder.DayBuilder._upload
+    with monkeypatch.context() as patch:
+        patch.setattr(builder.DayBuilder, "_upload", lambda *given: (upload(*given), 1 / 0))
+        site.settle()
+    abandoned = site.files()
+    assert abandoned
+    assert site.check().keys() == {"profiles"}
+    assert (site.update_sums(), site.update_sums(LEASE_MS)) == (0, 2)
+    assert set(abandoned).isdisjoint(site.files())
+
+
+@pytest.mark.slow
+def test_sums_are_no_blocks_to_a_rebuilt_catalogue_or_an_older_worker(site: Site, monkeypatch) -> None:
+    site.settle()
+    blocks, network = BlockRecord.objects.count(), site.deployment.network
+    assert rebuild_catalogue(blocks_bucket(), processes.get_catalogue(), iter).left_out == ()
+    assert BlockRecord.objects.count() == blocks
+    read = network._read_blocks
+    monkeypatch.setattr(network, "_read_blocks", lambda request: read(msgspec.structs.replace(request, sums=[])))
+    assert site.check().keys() == site.check(GAUGES[0]).keys() == {"profiles"}
+    SumRecord.objects.filter(day=MIDNIGHT_MS // DAY_MS).delete()
+    compaction.get_sum_maintenance().delete_orphans()
+    assert [int(file.parts[-3]) for file in site.files("sums.json")] == [MIDNIGHT_MS // DAY_MS - 1]
+
+
+@pytest.mark.slow
+def test_a_profile_that_version_0_7_compacted_twice_counts_once(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.settle()
+    monkeypatch.setattr(Compactor, "_duplicates", lambda *_: NO_ROWS)
+    site.push([next(profile for profile in site.pushed if CPU in profile.types)])
+    for ingester in INGESTERS:
+        site.deployment.flush(ingester, evict=True)
+        site.deployment.compact()
+    site.update_sums()
+    assert site.check().keys() == {"sums", "profiles"}
+
+
+@pytest.mark.slow
+def test_sums_that_would_save_little_are_not_stored_or_tried_again(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builder, "SMALL_BYTES", 0)
+    site.settle()
+    assert site.check().keys() == {"profiles"}
+    assert site.update_sums() == 0
