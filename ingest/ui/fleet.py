@@ -18,6 +18,7 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.compression import compress
 from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.rest.serializers import SelectorQuery
+from ingest.api.rest.view import query_context
 from ingest.api.sources import check_complete
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.activity import aligned
@@ -25,8 +26,9 @@ from ingest.insights.service_stats.reader import PageReader
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.rollups import ROLLUPS
+from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError
-from ingest.time_units import MS_PER_MINUTE
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
 from ingest.wiring.incidents import get_links
@@ -34,6 +36,9 @@ from ingest.wiring.incidents import get_links
 T = TypeVar("T")
 
 DEFAULT_START: Final = "now-1h"
+#: For a longer range, a browser first gets these pages without their figures.
+_DEFERRED_MS: Final = 3 * MS_PER_HOUR
+_DEFERRED_PAGES: Final = ("home", "service", "endpoint")
 #: The parameters that links pass on from page to page.
 _SHARED_PARAMETERS: Final = ("from", "until", "query", "code")
 
@@ -132,7 +137,8 @@ def fleet_page(
         if isinstance(tenants, Rejection):
             raise RequestRejectedError(tenants)
         page = FleetPage(tenants, given, [])
-        filled = fill(page)
+        with query_context(request), sharing_reads():
+            filled = {"is_deferred": True} if name in _DEFERRED_PAGES and _is_deferred(request, page) else fill(page)
         context |= {**page.value(page.reader.log.result(filled)), "notices": page.notices, "own_only": page.own_only}
     except (RequestRejectedError, QueryRejectedError) as error:
         context["rejection"] = error.rejection.message
@@ -140,3 +146,13 @@ def fleet_page(
         context["rejection"] = f"This cannot be shown now. {error}"
     response = render(request, f"ingest/{name}.html", context)
     return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
+
+
+def _is_deferred(request: HttpRequest, page: FleetPage) -> bool:
+    """Return whether ``fleet.js`` should request the figures, so that it can show progress and cancel the request.
+
+    Browsers send this header only when they navigate. Unlike ``Sec-Fetch-Mode``, they also send it without TLS.
+    """
+    if "Upgrade-Insecure-Requests" not in request.headers or "wait" in page.given:
+        return False
+    return page.selection.end_ms - page.selection.start_ms > _DEFERRED_MS

@@ -157,7 +157,7 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
  * Add a query ID to the headers. If the page aborts before the returned function is called, cancel the query on the
  * server, which does not notice closed connections.
  */
-function nameQuery(headers, signal) {
+export function nameQuery(headers, signal) {
   const digits = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, '0')).join('');
   const name = headers['Phlare-Query-Id'] = digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   if (signal) queries.set(signal, name);

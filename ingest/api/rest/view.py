@@ -49,7 +49,7 @@ class ApiView(APIView):
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request and record its metrics."""
         started = time.perf_counter()
-        with _query_context(request):
+        with query_context(request):
             response = super().dispatch(request, *args, **kwargs)
         # A rejected request may have failed before all of its parameters were read.
         if self.request.unread and response.status_code < 400:
@@ -153,7 +153,7 @@ class ApiView(APIView):
         return compress(json_response(body), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
-def _query_context(request: HttpRequest) -> AbstractContextManager[None]:
+def query_context(request: HttpRequest) -> AbstractContextManager[None]:
     """Return a context that enables cancellation and progress reports if the request has a ``Phlare-Query-Id``."""
     try:
         return running_query(UUID(request.META["HTTP_PHLARE_QUERY_ID"]))
