@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill model simulate replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
+.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -122,6 +122,9 @@ soak: $(VENV)/dev.stamp  ## Watch memory under load, e.g. make soak ARGS="--minu
 
 drill: kernels  ## Stage seven outages on real services and check the messages (35 minutes); ARGS=--record renews the recordings
 	$(BIN)/python -m tests.soak.drill $(ARGS)
+
+histories: kernels  ## Check the messages about 1 000 generated histories of incidents (an hour); ARGS='7 1' shows seed 7
+	$(BIN)/python -m tests.soak.histories $(ARGS)
 
 model: kernels  ## Compare every reader with a reference model on real processes, e.g. make model ARGS="--seed 7 --episodes 1"
 	$(BIN)/python -m tests.soak.model $(ARGS)

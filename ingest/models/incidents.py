@@ -34,7 +34,7 @@ class IncidentDelivery(models.Model):
     incident = models.ForeignKey(IncidentRecord, models.CASCADE)
     receiver = models.CharField(max_length=MAX_TENANT_BYTES + 50)
     sent_ms = models.BigIntegerField(default=0, help_text="When the receiver last accepted the opening message.")
-    escalation = models.SmallIntegerField(db_default=0, help_text="The last further message that it has accepted.")
+    escalation = models.SmallIntegerField(db_default=0, help_text="Bit n is set if alert n is firing at the receiver.")
     lease_ms = models.BigIntegerField(default=0, help_text="Until then, no other worker sends a message.")
 
     class Meta:

@@ -16,9 +16,8 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.incidents import IncidentsQuery
-from ingest.insights.findings.kinds import SYMPTOM_TRAITS
-from ingest.insights.incidents.tracking import Incident
-from ingest.insights.incidents.wording import cause, duration, effects, headline, plain, symptom_path
+from ingest.insights.incidents.incident import Incident
+from ingest.insights.incidents.wording import cause, duration, effects, headline, period_ms, plain, symptom_path
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.ui.figures import as_datetime
@@ -57,7 +56,7 @@ def incident_notices(page: FleetPage, service: str) -> list[dict[str, Any]]:
     return [
         {
             "headline": plain(headline(incident)),
-            "since": as_datetime(incident.since_ms),
+            "since": as_datetime(period_ms(incident)[0]),
             "cause": plain(cause(incident.culprit)),
             "effects": plain(effects(incident)),
             "is_severe": incident.is_severe,
@@ -85,8 +84,9 @@ def incident_cards(
                 "state": "ended" if incident.quiet_ms else "severe" if incident.is_severe else "mild",
                 "headline": plain(headline(incident)),
                 "effects": plain(effects(incident)),
-                "since": as_datetime(incident.since_ms),
-                "ended": incident.ended_ms and as_datetime(incident.ended_ms),
+                "since": as_datetime(period_ms(incident)[0]),
+                "ended": incident.ended_ms and as_datetime(period_ms(incident)[1]),
+                "is_unobserved": incident.is_unobserved,
                 "duration": duration(incident),
                 "silenced_until": silence and as_datetime(silence.until_ms),
                 "address": with_tenant(reverse("incidents", query={"id": incident.id}), tenant),
@@ -100,8 +100,8 @@ def incident_cards(
 
 def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     subject, unused = next(headline(incident)).text, dict(findings)
-    for symptom in incident.symptoms:
-        kind = "over" if symptom.is_over and not incident.quiet_ms else SYMPTOM_TRAITS[symptom.kind].label
+    for symptom in incident.described:
+        kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.traits.label
         row = {
             "kind": kind,
             "badge": kind,

@@ -17,7 +17,7 @@ from ingest.insights.findings.current import of_inbox, of_server
 from ingest.insights.findings.findings import Dismissal, Finding, worst_first
 from ingest.insights.findings.releases import WaitingRelease, waiting_releases
 from ingest.insights.findings.state import FindingsState
-from ingest.insights.incidents.tracking import Incident
+from ingest.insights.incidents.incident import Incident
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.querier.types import QueryRejectedError, UnavailableError, whole
 from ingest.wiring import processes

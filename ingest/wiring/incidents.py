@@ -19,10 +19,10 @@ from ingest.alerting.rules.evaluation import RetryLaterError, RuleState
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications
 from ingest.alerting.rules.silences import Silence, silence_of
 from ingest.insights.findings.findings import Finding
+from ingest.insights.incidents.incident import Incident, worst_first
 from ingest.insights.incidents.symptoms import symptoms_of
-from ingest.insights.incidents.tracking import Incident, worst_first
 from ingest.insights.incidents.watch import update_incidents
-from ingest.insights.incidents.wording import as_alert
+from ingest.insights.incidents.wording import as_alert, superseded_alert
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.profiles.retention_rules import Periods, periods_of
@@ -77,17 +77,19 @@ def due_notifications(tenant: str, clock_ms: Callable[[], int]) -> Iterator[tupl
     subscribers = _subscribers(tenant)
     for delivery in incident_records.deliveries(tenant, clock_ms):
         incident, receiver = delivery.incident, delivery.receiver
-        # A receiver that missed the whole incident gets only the closing message, which says all.
-        if receiver not in subscribers or (incident.quiet_ms and not incident.closed_ms and not delivery.sent_ms):
+        if receiver not in subscribers:
             continue
-        alert = as_alert(incident)
-        if delivery.sent_ms:
-            alert = replace(
-                alert, told={receiver: LastNotification(AlertState.FIRING, alert.fired_ms, delivery.sent_ms)}
-            )
+        # A receiver gets only the latest of the messages that it has missed, which says all.
+        numbers = delivery.firing
+        if not incident.quiet_ms or (incident.closed_ms and not numbers):
+            numbers.add(len(incident.escalations_ms))
+        states = {}
+        for number in sorted(numbers)[-1 if subscribers[receiver].is_chat else 0 :]:
+            alert = (as_alert if number == max(numbers) else superseded_alert)(incident, number)
+            told = {receiver: LastNotification(AlertState.FIRING, alert.fired_ms, delivery.sent_ms)}
+            states[str(number)] = RuleState(alerts=(replace(alert, told=told) if number in delivery.firing else alert,))
         site = settings.INGEST.site_url or subscribers[receiver].site_url
         origin = AlertOrigin(site, rules.shown_tenant(tenant), _ALERT_INTERVAL_MS)
-        states = {incident.id: RuleState(alerts=(alert,))}
         yield receiver, incident.id, PendingNotifications(origin, states, clock_ms(), delivery)
 
 

@@ -18,7 +18,7 @@ from ingest.insights.findings.checks import CHECKS
 from ingest.insights.findings.scope import CheckResult
 from ingest.insights.findings.state import CheckKey, CheckRow
 from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
-from ingest.insights.incidents.tracking import Incident
+from ingest.insights.incidents.incident import Incident
 from ingest.profiles.stacks.call_sites import CallSite
 
 _Document = dict[str, Any]

@@ -15,10 +15,11 @@ from ingest.adapters.alerting.finding_records import tenant_lock
 from ingest.adapters.alerting.outbox import try_lease
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database
+from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import States
 from ingest.insights.incidents.expiry import is_expired
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.thresholds import RECURRENCE_MS, RETENTION_MS
-from ingest.insights.incidents.tracking import Incident
 from ingest.models import IncidentDelivery, IncidentRecord
 from ingest.profiles.retention_rules import Periods
 from ingest.querier.types import UnavailableError
@@ -35,20 +36,29 @@ class Delivery:
     id: int
     receiver: str
     incident: Incident
-    sent_ms: int  #: when the receiver last accepted the opening message, or 0
+    sent_ms: int  #: when the receiver last accepted a message, or 0
+    escalation: int  #: the bits of ``firing``
     clock_ms: Callable[[], int]
+
+    @property
+    def firing(self) -> set[int]:
+        """The numbers of the alerts that the receiver takes to be firing. Version 0.11 records only the time."""
+        bits = self.escalation or int(self.sent_ms > 0)
+        return {number for number in range(bits.bit_length()) if bits >> number & 1}
 
     def try_claim(self) -> bool:
         """Take the lease. Return False if another worker has it, or has sent the message since it was read."""
-        return try_lease(self._row.filter(sent_ms=self.sent_ms), self.clock_ms())
+        return try_lease(self._row.filter(sent_ms=self.sent_ms, escalation=self.escalation), self.clock_ms())
 
     def record_sent(self, states: States) -> None:
-        """Record that the receiver has accepted the message."""
+        """Record what the receiver has accepted. ``states`` has one alert per number."""
+        told = {int(number): state.alerts[0].told.get(self.receiver) for number, state in states.items()}
+        bits = sum(1 << number for number, last in told.items() if last and last.state is AlertState.FIRING)
         with database(UnavailableError):
-            if self.incident.closed_ms:
+            if self.incident.closed_ms and not bits:
                 self._row.delete()
             else:
-                self._row.update(sent_ms=self.clock_ms(), lease_ms=0)
+                self._row.update(sent_ms=self.clock_ms(), escalation=bits, lease_ms=0)
 
     def try_again(self) -> None:
         """Do nothing: the row stays in the outbox, and is sent when its lease has expired."""
@@ -97,7 +107,7 @@ def deliveries(tenant: str, clock_ms: Callable[[], int]) -> list[Delivery]:
     with database(UnavailableError):
         rows = IncidentDelivery.objects.filter(incident__tenant=tenant).select_related("incident").order_by("id")
         return [
-            Delivery(row.id, row.receiver, incident, row.sent_ms, clock_ms)
+            Delivery(row.id, row.receiver, incident, row.sent_ms, row.escalation, clock_ms)
             for row in rows
             for incident in _decoded([row.incident])
         ]

@@ -17,6 +17,8 @@ RESOLVED_RETENTION_MS: Final = 15 * 60_000
 NEVER_NOTIFY: Final = ("phlare_notify", "never")
 #: The label with the id of the incident that an alert stands for. Such an alert has no rule.
 INCIDENT_LABEL: Final = "phlare_incident"
+#: Numbers the further alerts of an incident that got worse. An alert's labels, and so its severity, cannot change.
+ESCALATION_LABEL: Final = "phlare_escalation"
 
 
 class AlertState(StrEnum):

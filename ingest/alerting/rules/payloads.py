@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import xxhash
 
 from ingest.alerting.rules.alert_groups import common_pairs
-from ingest.alerting.rules.alerts import INCIDENT_LABEL, Alert, AlertState
+from ingest.alerting.rules.alerts import ESCALATION_LABEL, INCIDENT_LABEL, Alert, AlertState
 from ingest.alerting.rules.groups import duration_text
 from ingest.alerting.rules.hanging_calls import MEASURE_LABEL
 from ingest.alerting.rules.notifier import AlertOrigin
@@ -76,7 +76,9 @@ def for_webhook(
     same name. On-call tools close an incident when its ``groupKey`` is resolved, so the payload describes the whole
     group. Chat services display ``text``, which has only the changes. Each incident is a group of its own.
     """
-    group = {label: text for label, text in changed[0].labels if label in ("alertname", INCIDENT_LABEL)}
+    group = {
+        label: text for label, text in changed[0].labels if label in ("alertname", INCIDENT_LABEL, ESCALATION_LABEL)
+    }
     name, is_incident = group["alertname"], INCIDENT_LABEL in group
     group_key = ", ".join(f"{label}={_quoted(text)}" for label, text in group.items())
     # Changes come first, so that truncation drops what the receiver knows. If an edited rule has resolved an alert

@@ -13,8 +13,8 @@ from rest_framework.request import Request
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery, ShownResponse
 from ingest.api.rest.view import ApiView
 from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
-from ingest.insights.incidents.tracking import Incident
 from ingest.insights.incidents.wording import cause, plain, summary, symptom_path
 from ingest.wiring.incidents import MAX_LISTED, get_history, get_silences
 
@@ -44,12 +44,17 @@ class IncidentResponse(serializers.Serializer):
     id = serializers.CharField()
     text = serializers.CharField(help_text="The message about it, as plain text.")
     services = serializers.ListField(child=serializers.CharField(), help_text="The culprit, then the affected ones.")
-    symptoms = SymptomResponse(many=True, help_text="The culprit first.")
+    symptoms = SymptomResponse(
+        many=True, help_text="The culprit's worst symptom first. Once it has ended, each is at its worst."
+    )
     path = serializers.CharField(help_text="Path of its page.")
     since_ms = serializers.IntegerField()
     ended_ms = serializers.IntegerField(allow_null=True)
     fired_ms = serializers.IntegerField(allow_null=True, help_text="When its opening message became due.")
     is_severe = serializers.BooleanField()
+    is_resolved = serializers.BooleanField(
+        allow_null=True, help_text="Whether calls were seen to succeed again. Null while it can reopen."
+    )
     is_silenced = serializers.BooleanField()
 
 
@@ -88,12 +93,13 @@ def incident_documents(tenant: str, incidents: Sequence[Incident]) -> list[dict[
             "id": incident.id,
             "text": plain(summary(incident)),
             "services": incident.services,
-            "symptoms": [_symptom(incident, symptom) for symptom in incident.symptoms],
+            "symptoms": [_symptom(incident, symptom) for symptom in incident.described],
             "path": f"/incidents?id={incident.id}",
             "since_ms": incident.since_ms,
             "ended_ms": incident.ended_ms or None,
             "fired_ms": incident.fired_ms or None,
             "is_severe": incident.is_severe,
+            "is_resolved": not incident.is_unobserved if incident.closed_ms else None,
             "is_silenced": incident.id in silenced,
         }
         for incident in incidents

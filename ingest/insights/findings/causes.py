@@ -6,7 +6,7 @@ from enum import StrEnum
 
 import msgspec
 
-from ingest.insights.findings.briefs import brief_site
+from ingest.insights.findings.briefs import brief_site, brief_sizes
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.text.statements import short_statement
@@ -17,6 +17,7 @@ class Wait(StrEnum):
 
     CORE = "a core"  #: on an overloaded or throttled host
     POOL = "a database connection"
+    LOOP = "the event loop"
 
 
 class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -34,6 +35,9 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     wait: Wait | None = None
     outlier: str = ""  #: the host, pod or region to which the trouble is confined, such as ``host web-2``
     release: str = ""  #: the release with which the trouble began
+    host: str = ""  #: on which processes died or vanished
+    is_memory: bool = False  #: memory runs out
+    memory_bytes: tuple[int, int] | None = None  #: how a process grew until it was killed; ``site`` then held the most
 
     def __post_init__(self) -> None:
         if self.site is not None and not any(self.site):
@@ -43,7 +47,11 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def of_failure(cls, site: CallSite | None, frame: str) -> Cause:
         """Return the cause of the failures that have this line and leaf frame."""
         is_exception = all(part.isidentifier() for part in frame.split("."))
-        return cls(site=site, exception=frame) if is_exception else cls(site=site, ending=frame)
+        return (
+            cls(site=site, exception=frame, is_memory=frame == "MemoryError")
+            if is_exception
+            else cls(site=site, ending=frame)
+        )
 
     @property
     def operation(self) -> str:
@@ -61,7 +69,11 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def brief_ending(self) -> str:
         """How and where a process ended."""
-        return " in ".join(filter(None, (self.operation, CodeStack(site=self.site or NO_SITE).title)))
+        line = CodeStack(site=self.site or NO_SITE).title
+        if self.memory_bytes is None:
+            return " in ".join(filter(None, (self.operation, line)))
+        growth = f"{self.operation} after its memory grew {brief_sizes(*self.memory_bytes)}".lstrip()
+        return f"{growth}, allocated in {line}" if line else growth
 
     def has_line_of(self, other: Cause) -> bool:
         """Return whether both lines are known, and are the same."""

@@ -83,7 +83,7 @@ CHECKS: Final = (
     Check("saturation", Lane.TICK, check_saturation, _has_process_state, is_per_service=False),
     Check("stuck", Lane.TICK, check_stuck_calls, _has_process_state, is_per_service=False),
     Check("limits", Lane.MINUTE, check_memory_limit, lambda sent: sent.has(CGROUP_LIMIT), longest_pause_minutes=2),
-    Check("stalls", Lane.MINUTE, check_stalls, lambda sent: sent.has(STALLS), longest_pause_minutes=5),
+    Check("stalls", Lane.MINUTE, check_stalls, lambda sent: sent.has(STALLS), longest_pause_minutes=1),
     RISES := Check("rises", Lane.MINUTE, check_rises, lambda sent: sent.has(CALL_DURATION, RUNS), state_type=Rises),
     RELEASES := Check(
         "releases",

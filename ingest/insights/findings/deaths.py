@@ -5,20 +5,27 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
+
+import msgspec
 
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import DEATH_HOURS, LATE_DEATH_MINUTES
-from ingest.insights.process_state.deaths import Death, read_deaths, read_last_memory, read_last_stack
+from ingest.insights.process_state.deaths import Death, read_deaths, read_last_growth, read_last_memory, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader, of_service
+from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
 from ingest.text.units import elapsed, quantity, shown_ns
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
+
+#: The endings that come from outside, wherever the process happens to be.
+_KILLS: Final = (OUT_OF_MEMORY, "signal SIGKILL", "unknown")
 
 
 def check_deaths(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
@@ -40,6 +47,19 @@ def check_deaths(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None
     return CheckResult(tuple(findings.values()))
 
 
+def read_death_cause(reader: ProcessStateReader, sel: Selection, death: Death, stack: CodeStack) -> Cause:
+    """Return why a process died, given its last stack. The line at which an idle process is killed is no cause."""
+    host, is_memory = host_of(death.process), death.cause == OUT_OF_MEMORY or stack.exception == "MemoryError"
+    cause = Cause(site=stack.site, exception=stack.exception, ending=death.cause, host=host, is_memory=is_memory)
+    if death.cause not in _KILLS:
+        return cause
+    if (growth := read_last_growth(reader, sel, death)) is None:
+        return cause if death.handler or is_memory else msgspec.structs.replace(cause, site=None)
+    lines = read_last_memory(reader, sel, death).lines
+    holder = next((site for site, size in lines if site.position and 2 * size >= growth[1] - growth[0]), None)
+    return msgspec.structs.replace(cause, site=holder, is_memory=True, memory_bytes=growth)
+
+
 def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]) -> Finding:
     death, earlier = deaths[0], len(deaths) - 1
     host = host_of(death.process)
@@ -51,7 +71,11 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
         sentences.append(f"It raised {line}.")
     elif line:
         sentences.append(f"It was last in {line}{f', serving {death.handler.title}' if death.handler else ''}.")
-    if death.cause == OUT_OF_MEMORY:
+    origin = msgspec.structs.replace(read_death_cause(reader, sel, death, stack), ending="")  # ``change`` has it
+    if origin.memory_bytes:
+        line, sizes = origin.brief_ending, " to ".join(quantity(size, "bytes") for size in origin.memory_bytes)
+        sentences.append(f"Its memory had grown from {sizes}.")
+    if origin.is_memory:
         for site, size in read_last_memory(reader, sel, death).lines[:1]:
             holder = f"{site.function} ({site.position})"
             sentences += [f"{holder} held {quantity(size, 'bytes')}."] if site.position else []
@@ -66,9 +90,7 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
         title=f"{len(deaths)} processes died in {period}" if earlier else "A process died",
         change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
         cause=line,
-        condition=Condition(
-            kind=SymptomKind.DYING, cause=Cause(site=stack.site, exception=stack.exception), last_ms=death.time_ms
-        ),
+        condition=Condition(kind=SymptomKind.DYING, cause=origin, last_ms=death.time_ms),
         text=" ".join(sentences),
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),
         since_ms=death.time_ms,

@@ -7,8 +7,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
+import msgspec
+
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.deaths import read_death_cause
 from ingest.insights.findings.findings import Condition, Finding, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
@@ -25,13 +28,22 @@ from ingest.insights.process_state.availability import (
     find_interruption,
     was_busy,
 )
+from ingest.insights.process_state.deaths import read_deaths, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader, of_service, upload_at
 from ingest.insights.process_state.thresholds import LOOP_CRASHES, STEADY_REQUESTS_PER_MINUTE
 from ingest.profiles.call_types import CALLS, FAILURES
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_ROUTE
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import DEATHS, ENDED_PREFIX, HEARTBEATS, RESIDENT, SERVING, STOPPED, TIMED_OUT
+from ingest.profiles.process_state import (
+    DEATHS,
+    ENDED_PREFIX,
+    HEARTBEATS,
+    RESIDENT,
+    SERVING,
+    TIMED_OUT,
+)
+from ingest.profiles.processes import host_of
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
 from ingest.text.units import counted, shown_ns
@@ -84,16 +96,17 @@ def _read_activity(reader: ProcessStateReader, sel: Selection) -> ServiceActivit
     deaths, heartbeats = reader.rows(sel, (DEATHS, HEARTBEATS), names)
     [failed_runs] = reader.rows(_with(sel, _IS_RUN), (FAILURES,), names)
     start_ms, [calls] = reader.totals(_with(sel, _IS_NO_RUN), (CALLS,), (), MS_PER_SECOND)
-    by_program: dict[Labels, list[tuple[int, bool]]] = defaultdict(list)
+    by_program: dict[Labels, list[tuple[int, str]]] = defaultdict(list)
     for row in heartbeats:
-        by_program[row.labels].append((row.time_ms, row.leaf == STOPPED))
+        by_program[row.labels].append((row.time_ms, row.leaf))
     # A timeout is the symptom of a slow call, and a script that is killed at each run is not restarted.
     runs = {(row.time_ms, row.labels) for row in failed_runs}
     crashes = runs | {(row.time_ms, row.labels) for row in deaths if row.leaf != TIMED_OUT}
     return ServiceActivity(
         calls_ms=[start_ms + step * MS_PER_SECOND for step in sorted(set(calls.step.tolist()))],
         crashes=[Crash(*crash, is_run=crash in runs) for crash in sorted(crashes)],
-        programs=[Program.of(own) for own in by_program.values()],
+        programs=[Program.of(own, host_of(labels)) for labels, own in by_program.items()],
+        last_upload_ms=_last_upload_ms(reader, sel) if crashes else 0,
     )
 
 
@@ -128,11 +141,13 @@ def _with(sel: Selection, matcher: Matcher) -> Selection:
 
 
 def _cause(reader: ProcessStateReader, sel: Selection, crash: Crash) -> Cause:
-    stacks = reader.stacks(upload_at(sel, crash.process, crash.time_ms), FAILURES if crash.is_run else DEATHS)
-    if not stacks:
-        return Cause()
-    stack = stacks[0].stack
-    return Cause.of_failure(stack.site, stack.exception or stacks[0].leaf.removeprefix(ENDED_PREFIX))
+    upload = upload_at(sel, crash.process, crash.time_ms)
+    for death in () if crash.is_run else read_deaths(reader, upload):
+        return read_death_cause(reader, sel, replace(death, process=crash.process), read_last_stack(reader, sel, death))
+    for failure in reader.stacks(upload, FAILURES):
+        cause = Cause.of_failure(failure.stack.site, failure.leaf.removeprefix(ENDED_PREFIX))
+        return msgspec.structs.replace(cause, host=host_of(crash.process))
+    return Cause()
 
 
 def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: Outage, since_ms: int) -> Finding:
@@ -149,7 +164,7 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         text = f"{service} {predicate}: {change} since {since}. The last: {cause.brief_ending}."
         path = service_page(service, since_ms - MS_PER_HOUR // 2, tab="runs" if last.is_run else "deaths")
     elif outage.kind is OutageKind.VANISHED:
-        change = "stopped without a shutdown"
+        change, cause = "stopped without a shutdown", Cause(host=outage.host)
         text = (
             f"{service} has reported no call since {since}, and was not shut down. "
             "Its processes were killed or are frozen, or cannot reach this server."
@@ -164,7 +179,14 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         title="Down" if is_down else "Crash loop",
         change=change,
         cause=cause.brief_ending,
-        condition=Condition(kind=SymptomKind.DOWN, cause=cause, is_severe=True, is_lasting=True),
+        condition=Condition(
+            kind=SymptomKind.DOWN,
+            cause=cause,
+            is_severe=True,
+            is_lasting=True,
+            is_partial=outage.is_serving,
+            last_ms=outage.crashes[-1].time_ms if outage.is_serving else 0,
+        ),
         text=text,
         path=path,
         since_ms=since_ms,

@@ -12,6 +12,7 @@ import xxhash
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.phases import Phase
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text
@@ -46,9 +47,13 @@ class Condition(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     kind: SymptomKind
     cause: Cause = Cause()
     key: str | None = None  #: identifies the symptom within its service and kind, in place of the finding's subject
+    since_ms: int = 0  #: 0 if it began with the finding
     last_ms: int = 0  #: when it was last observed; 0 if it lasts as long as the finding
     is_severe: bool = False
     is_lasting: bool = False  #: the detector has ruled out a burst, so the message does not wait
+    is_minor: bool = False  #: it counts only as the cause of other symptoms
+    is_partial: bool = False  #: calls are known to succeed all the same
+    max_delay_ns: float = 0.0  #: how much longer a blocked event loop can make other calls
 
 
 class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -65,6 +70,10 @@ class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_severe: bool = False
     is_lasting: bool = False  #: the latest episode is more than a burst
     baseline_ms: tuple[int, int] = (0, 0)  #: the start and the end of the range that ``before`` describes
+    severe_ms: int = 0  #: when it turned severe, if it began mildly
+    phase_ms: int = 0  #: the start of the period that ``after`` describes, if the level has changed meanwhile
+    peak: Phase | None = None  #: the highest phase before that
+    peak_cause: Cause | None = None
     is_of_runs: bool = False  #: of a script
     cause: Cause = Cause()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple
 
 
@@ -51,6 +51,7 @@ class SymptomKind(StrEnum):
 
     DOWN = "down"
     SLOW = "slow"
+    BLOCKED = "blocked"
     STUCK = "stuck"
     SATURATED = "saturated"
     LIMIT = "limit"
@@ -59,21 +60,35 @@ class SymptomKind(StrEnum):
     QUEUED = "queued"
 
 
+class Harm(IntEnum):
+    """How much users suffer. A message leads with the greatest harm, and a greater one causes a further message."""
+
+    MILD = 1
+    SEVERE = 2  #: calls succeed, but far too late
+    BROKEN = 3  #: most calls of a route or task do not succeed
+    DOWN = 4
+
+
 class SymptomTraits(NamedTuple):
     """How incidents treat one kind of symptom."""
 
     present: str  #: what is said about the service while it lasts
     past: str
     label: str  #: of its row
+    harm: Harm = Harm.SEVERE  #: if the symptom is severe
+    is_of_processes: bool = False  #: all calls suffer; its handler is only the suspect
 
 
 SYMPTOM_TRAITS: Final = {
-    SymptomKind.DOWN: SymptomTraits("is down", "was down", "down"),
+    SymptomKind.DOWN: SymptomTraits("is down", "was down", "down", Harm.DOWN, is_of_processes=True),
     SymptomKind.SLOW: SymptomTraits("is slow", "was slow", "slower"),
+    SymptomKind.BLOCKED: SymptomTraits(
+        "has a blocked event loop", "had a blocked event loop", "stall", is_of_processes=True
+    ),
     SymptomKind.STUCK: SymptomTraits("has stuck calls", "had stuck calls", "stuck"),
-    SymptomKind.SATURATED: SymptomTraits("is saturated", "was saturated", "saturated"),
+    SymptomKind.SATURATED: SymptomTraits("is saturated", "was saturated", "saturated", is_of_processes=True),
     SymptomKind.LIMIT: SymptomTraits("is running out of memory", "was running out of memory", "limit"),
-    SymptomKind.DYING: SymptomTraits("is losing processes", "lost processes", "died"),
-    SymptomKind.FAILING: SymptomTraits("is failing", "was failing", "failing"),
+    SymptomKind.DYING: SymptomTraits("is losing processes", "lost processes", "died", is_of_processes=True),
+    SymptomKind.FAILING: SymptomTraits("is failing", "was failing", "failing", Harm.BROKEN),
     SymptomKind.QUEUED: SymptomTraits("has a backlog", "had a backlog", "queued"),
 }

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.findings.briefs import ARROW
+from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, Sparkline, service_page
 from ingest.insights.findings.hours import drawn
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
@@ -91,7 +92,7 @@ def _finding(service: str, growth: LimitForecast, cgroup: CgroupMemory) -> Findi
         ),
         path=service_page(service, growth.start_ms - minutes, tab="memory"),
         since_ms=growth.start_ms,
-        condition=Condition(kind=SymptomKind.LIMIT),
+        condition=Condition(kind=SymptomKind.LIMIT, cause=Cause(is_memory=True)),
         size=1 / left_minutes,
         chart=Sparkline(
             f"memory of the cgroup, {period}", drawn(usage.values[usage.times_ms >= growth.start_ms]), "bytes"

@@ -50,7 +50,7 @@ class RiseExplainer:
         matchers = (*service.matchers, *rise.handler.exact_matchers)
         self._before, self._after = (
             dataclasses.replace(service, matchers=matchers, start_ms=start_ms, end_ms=max(start_ms, end_ms - 1))
-            for start_ms, end_ms in (rise.baseline_ms, rise.episodes[-1])
+            for start_ms, end_ms in (rise.baseline_ms, max(rise.episodes[-1], rise.phase[1:] if rise.phase else (0, 0)))
         )
 
     def with_release(self) -> Rise:

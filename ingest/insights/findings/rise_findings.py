@@ -14,6 +14,7 @@ from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Evidence, Finding, Link, Sparkline, endpoint, service_page
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.rise_tracking import Rise
+from ingest.insights.findings.severity import suspect_rise
 from ingest.insights.findings.thresholds import BURST_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
@@ -81,7 +82,7 @@ def _has_same_cause(worst: Rise, rise: Rise) -> bool:
 
 def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
     is_failing, release = rise.measure is Measure.FAILURES, rise.cause.release
-    left, right = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.after))
+    left, right = (CallSummary.of_means(1, {rise.measure: mean}) for mean in (rise.before, rise.level))
     change = HandlerChange(rise.handler, left, right, {rise.measure: 1.0}, {})
     occasion = f"after the deploy of {release}" if release else "without a deploy"
     sentences = [f"{service} got {'worse' if is_failing else 'slower'} {occasion}: {describe_handler(change)}"]
@@ -108,7 +109,7 @@ def _finding(service: str, rise: Rise, others: Sequence[Rise]) -> Finding:
         text=" ".join(sentences),
         path=path,
         since_ms=rise.since_ms,
-        size=100 * rise.after if is_failing else rise.after / rise.before,
+        size=100 * rise.level if is_failing else rise.level / rise.before,
         chart=_chart(rise),
         more=more,
         service=service,
@@ -130,17 +131,22 @@ def _chart(rise: Rise) -> Sparkline:
 
 
 def _evidence(rise: Rise) -> Evidence:
+    has_eased = rise.peak is not None and rise.level < suspect_rise(rise.measure).above(rise.before)
     return Evidence(
         handler=rise.handler,
         measure=rise.measure,
         before=rise.before,
-        after=rise.after,
+        after=rise.level,
         since_ms=rise.since_ms,
         last_ms=rise.confirmed_ms or rise.last_ms,
         episode_ms=rise.episodes[-1][0] if rise.episodes else rise.since_ms,
         episodes=max(1, len(rise.episodes)),
         is_lasting=rise.is_lasting,
-        is_severe=rise.is_severe,
+        is_severe=rise.is_severe and not has_eased,
+        severe_ms=rise.severe_ms,
+        phase_ms=rise.phase.start_ms if rise.phase else 0,
+        peak=rise.peak,
+        peak_cause=rise.peak_cause,
         baseline_ms=rise.baseline_ms,
         is_of_runs=rise.is_of_runs,
         cause=rise.cause,

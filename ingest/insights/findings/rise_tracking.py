@@ -17,6 +17,7 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.totals import F64
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
+from ingest.insights.findings.phases import Phase, split_phases
 from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
 from ingest.insights.findings.severity import Severity, SlowCallCounter, suspect_rise
 from ingest.insights.findings.thresholds import (
@@ -77,6 +78,15 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     charted_ms: int = 0  #: the time that ``values`` cover
     explained_ms: int = 0  #: the end of the profiles in which the cause was looked up
     cause: Cause = Cause()
+    severe_ms: int = 0  #: when it turned severe, if it began mildly
+    phase: Phase | None = None  #: the latest, if ``after`` does not describe it
+    peak: Phase | None = None  #: the highest phase before that
+    peak_cause: Cause | None = None
+
+    @property
+    def level(self) -> float:
+        """The mean of the latest phase."""
+        return self.phase.mean if self.phase else self.after
 
     @property
     def last_ms(self) -> int:
@@ -333,7 +343,38 @@ class RiseTracker:
         if confirmed_ms > high.starts[0]:  # later steps may be the recovery
             high = high[high.starts < confirmed_ms]
         excess = (high.mean - rise.before) * float(high.calls.sum() * MS_PER_MINUTE / (high.ends[-1] - high.starts[0]))
-        return self._escalated(replace(rise, after=high.mean, excess=excess), usual)
+        followed = self._with_phases(self._escalated(replace(rise, after=high.mean, excess=excess), usual))
+        if followed.is_severe and not rise.is_severe:
+            return replace(
+                followed,
+                severe_ms=followed.phase.start_ms if followed.phase and followed.peak else self.now_ms - MS_PER_MINUTE,
+            )
+        return followed
+
+    def _with_phases(self, rise: Rise) -> Rise:
+        """Phases change the figures and the cause, but not when a rise begins or ends."""
+        steps = self._steps
+        if rise.is_severe and len(uploads := self._uploads):
+            steps = steps[steps.ends <= uploads.starts[0]] + uploads
+        steps = steps[
+            steps.overlaps(rise.episodes) & (steps.starts >= (rise.phase.start_ms if rise.phase else rise.since_ms))
+        ]
+        least = MIN_RISES[self.measure].above(rise.before)
+        if not len(high := np.flatnonzero(steps.means >= least)):
+            return rise
+        # Usual steps are the time before the start, a pause or the recovery.
+        phases = [phase for phase in split_phases(steps[: high[-1] + 1]) if phase.mean >= least]
+        if len(phases) < (1 if rise.peak else 2):
+            # The last minute of a severe rise also has usual calls, which its uploads can leave out.
+            bad = np.flatnonzero(2 * steps.means >= rise.before + rise.after)
+            if rise.is_severe and not rise.peak and len(bad):
+                return replace(rise, phase=Phase(steps[: bad[-1] + 1].mean, rise.since_ms, int(steps.ends[bad[-1]])))
+            return rise
+        *earlier, latest = phases
+        if earlier and (rise.peak is None or max(earlier) > rise.peak):
+            rise = replace(rise, peak=max(earlier), peak_cause=rise.cause if rise.cause != Cause() else None)
+        confirmed_ms = min(latest.end_ms, self.now_ms)
+        return replace(rise, phase=latest, confirmed_ms=confirmed_ms, explained_ms=0 if earlier else rise.explained_ms)
 
     def _escalated(self, rise: Rise, usual: UsualLevel) -> Rise:
         """Mark a rise that has become severe, or has been severe for longer than a burst."""

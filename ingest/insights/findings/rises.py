@@ -151,8 +151,9 @@ class RiseCheck:
 
 def _needs_cause(rise: Rise) -> bool:
     """The first minutes have few samples, so the cause is looked up again whenever a young rise has doubled in age."""
-    explained_age_ms = rise.explained_ms - rise.since_ms
-    is_due = explained_age_ms < RELAPSE_MS and rise.last_ms - rise.since_ms >= 2 * explained_age_ms
+    since_ms = rise.phase.start_ms if rise.phase else rise.since_ms
+    explained_age_ms = rise.explained_ms - since_ms
+    is_due = explained_age_ms < RELAPSE_MS and rise.last_ms - since_ms >= 2 * explained_age_ms
     return is_due and not rise.is_over and any(rise.baseline_ms)
 
 

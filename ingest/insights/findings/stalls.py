@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.insights.findings.blocked_loops import with_blocked_loop
 from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.findings import Finding, Link, Sparkline, endpoint, explore
 from ingest.insights.findings.kinds import FindingKind
@@ -49,9 +50,9 @@ _CHART_STEPS: Final = 4
 def check_stalls(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
     """Return a finding if a service's event loop stalls again and again."""
     querier, label = scope.sources.querier, scope.sources.release_label
-    return last.followed_by(
-        StallCheck(querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers).findings()
-    )
+    check = StallCheck(querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers)
+    known = next((finding.condition for finding in last.findings), None)
+    return last.followed_by(with_blocked_loop(scope, finding, known) for finding in check.findings())
 
 
 class _Release(NamedTuple):

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import RETENTION_MS
-from ingest.insights.incidents.tracking import Incident
 from ingest.profiles.call_types import CALLS, FAILURES, OUTGOING_CALLS, QUERIES, WALL_TIME
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, matchers_from_json

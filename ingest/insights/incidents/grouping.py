@@ -13,10 +13,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from ingest.insights.findings.causes import Wait
-from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.findings.kinds import Harm, SymptomKind
 from ingest.insights.incidents.symptoms import Symptom
-from ingest.insights.incidents.thresholds import MIN_EXPLAINED, MIN_OCCUPANCY, ONSET_MS, SERVICE_WIDE_CAUSES
+from ingest.insights.incidents.thresholds import (
+    MIN_EXPLAINED,
+    MIN_OCCUPANCY,
+    ONSET_MS,
+    SERVICE_WIDE_CAUSES,
+    TOGETHER_MS,
+)
 from ingest.insights.service_stats.destinations import is_address
+from ingest.profiles.process_state import is_killed
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(SymptomKind)}
 _TABLE: Final = re.compile(r"""(?:\bFROM|\bINTO|^UPDATE)\s+([\w."`]+)""", re.IGNORECASE)
@@ -65,6 +72,8 @@ def _groups(ranked: Sequence[Symptom]) -> list[list[Symptom]]:
         causes = _direct_causes(symptom, by_service)
         forest.attach(symptom, (cause for cause in causes if cause.since_ms <= symptom.episode_ms + ONSET_MS))
     for symptom in reversed(ranked):
+        if symptom.cause.is_memory:  # however long it took to run out
+            forest.attach(symptom, (other for other in by_service[symptom.service] if other.cause.is_memory))
         forest.attach(symptom, _of_same_handler(symptom, by_service[symptom.service], forest))
     unexplained = [symptom for symptom in ranked if not forest.has_cause(symptom)]
     by_resource: dict[tuple[object, ...], list[Symptom]] = defaultdict(list)
@@ -88,13 +97,16 @@ def _rank(symptom: Symptom) -> tuple[int, bool, float, float, str]:
 
 
 def _began_together(left: Symptom, right: Symptom) -> bool:
-    return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= ONSET_MS
+    limit_ms = TOGETHER_MS if left.is_death and right.is_death and left.service != right.service else ONSET_MS
+    return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= limit_ms
 
 
 def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
     """Yield the symptoms that this one demonstrably waits for, the most likely first."""
     own = by_service[symptom.service]
     yield from (other for other in own if other.kind is SymptomKind.DOWN)
+    if is_killed(symptom.cause.ending):
+        yield from (other for other in own if other.kind is SymptomKind.DYING)
     occupants = [
         other
         for other in own
@@ -114,6 +126,8 @@ def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]
         # The service in between may have no finding, because its figures are noisier. Then the sizes must agree.
         beyond = (other for service in symptom.diagnosis.onward for other in by_service.get(service, ()))
         yield from _best_fits(symptom, (other for other in beyond if _began_together(symptom, other)), _UNMEASURED)
+    if symptom.cause.wait is Wait.LOOP:
+        yield from (other for other in own if other.kind is SymptomKind.BLOCKED)
 
 
 def _best_fits(caller: Symptom, candidates: Iterable[Symptom], limit: float) -> list[Symptom]:
@@ -147,12 +161,19 @@ def _of_same_handler(symptom: Symptom, of_service: Sequence[Symptom], forest: _F
     """Yield the symptoms of the same calls that say more about the cause, such as the wait before a timeout."""
     for other in of_service:
         is_same = symptom.handler is not None and other.handler == symptom.handler
-        is_better = _RANKS[other.kind] < _RANKS[symptom.kind] or (
+        is_better = _explains(other, symptom) or (
             # A wait in the queue precedes the call, so it explains nothing that happens in it.
             forest.has_cause(other) and other.kind is not SymptomKind.QUEUED
         )
         if is_same and is_better and (_began_together(symptom, other) or symptom.cause.has_line_of(other.cause)):
             yield other
+
+
+def _explains(cause: Symptom, effect: Symptom) -> bool:
+    """Compare two symptoms of one handler. A failure may take longer than a success, without being a timeout."""
+    first, second = sorted((cause, effect), key=lambda symptom: _RANKS[symptom.kind])
+    is_reversed = first.kind is SymptomKind.SLOW and not first.is_severe and second.harm is Harm.BROKEN
+    return cause.kind is not effect.kind and cause is (second if is_reversed else first)
 
 
 def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
@@ -172,6 +193,10 @@ def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
         yield "line", service, cause.site, cause.operation
     if symptom.kind is SymptomKind.FAILING and cause.exception and not cause.destination:
         yield "exception", service, cause.exception
+    if symptom.is_death and cause.host:
+        yield "deaths on a host", cause.host
+    if symptom.is_death and cause.site and cause.site.line:  # each service may have its own copy of the file
+        yield "deaths at a line", cause.site.function, cause.site.position, cause.exception
     if symptom.kind is SymptomKind.QUEUED:
         yield "queue", service, symptom.diagnosis.labels.get("queue") or ""
     if cause.outlier:

@@ -7,14 +7,15 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.briefs import brief_change
 from ingest.insights.findings.causes import Cause, Wait
-from ingest.insights.findings.findings import Evidence, Finding
-from ingest.insights.findings.kinds import SymptomKind
-from ingest.insights.incidents.thresholds import DEATH_MS
+from ingest.insights.findings.findings import Condition, Evidence, Finding
+from ingest.insights.findings.kinds import SYMPTOM_TRAITS, Harm, SymptomKind, SymptomTraits
+from ingest.insights.incidents.thresholds import DEATH_MS, ONSET_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.profiles.calls import LABEL_TASK, Handler
 
@@ -55,6 +56,7 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     since_ms: int
     episode_ms: int  #: the start of the latest episode
     last_ms: int  #: the latest time at which it was observed
+    found_ms: int = 0  #: when tracking first saw it; for deaths, when it saw them recur
     episodes: int = 1
     is_severe: bool = False
     is_lasting: bool = False  #: its detector has ruled out a burst
@@ -62,8 +64,41 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_crash_loop: bool = False  #: down, but some calls are served
     is_over: bool = False
     evidence: Evidence | None = None  #: set for a change of a measure
+    condition: Condition | None = None  #: set otherwise
+    worst: Symptom | None = None  #: itself at an earlier time, if it was worse then
     path: str = ""  #: of its finding's page, unless ``evidence`` determines an endpoint's page
     diagnosis: Diagnosis = Diagnosis()
+
+    @property
+    def traits(self) -> SymptomTraits:
+        """The traits of its kind."""
+        return SYMPTOM_TRAITS[self.kind]
+
+    @property
+    def predicates(self) -> tuple[str, str]:
+        """What is said about its service while it lasts, and afterwards."""
+        if self.is_crash_loop:
+            return "keeps crashing", "kept crashing"
+        if self.kind is SymptomKind.DYING and self.episodes == 1:
+            return "had a crash", "had a crash"
+        return self.traits.present, self.traits.past
+
+    @property
+    def harm(self) -> Harm:
+        """How much users suffer from it."""
+        if not self.is_severe:
+            return Harm.MILD
+        return Harm.SEVERE if self.condition and self.condition.is_partial else self.traits.harm
+
+    @property
+    def is_death(self) -> bool:
+        """Whether processes have died or vanished."""
+        return self.kind in (SymptomKind.DOWN, SymptomKind.DYING)
+
+    @property
+    def is_minor(self) -> bool:
+        """Whether it counts only as the cause of other symptoms."""
+        return self.condition is not None and self.condition.is_minor
 
     @property
     def waits_for_pool(self) -> bool:
@@ -88,7 +123,25 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 def symptoms_of(findings: Iterable[Finding], now_ms: int) -> list[Symptom]:
     """Return the current symptoms. Findings about costs, such as CPU time or a slow leak, have none."""
-    return list({symptom.key: symptom for finding in findings for symptom in _of_finding(finding, now_ms)}.values())
+    symptoms = {symptom.key: symptom for finding in findings for symptom in _of_finding(finding, now_ms)}
+    for loop in [symptom for symptom in symptoms.values() if symptom.kind is SymptomKind.BLOCKED]:
+        victims = [symptom for symptom in symptoms.values() if _waits_for_loop(symptom, loop)]
+        symptoms |= {victim.key: replace(victim, cause=replace(victim.cause, wait=Wait.LOOP)) for victim in victims}
+        if loop.is_minor and not victims:
+            del symptoms[loop.key]
+    return list(symptoms.values())
+
+
+def _waits_for_loop(symptom: Symptom, loop: Symptom) -> bool:
+    """Return whether a blocked event loop explains a slowdown, which then shows at whichever line awaits."""
+    return (
+        symptom.kind in (SymptomKind.SLOW, SymptomKind.QUEUED)
+        and (symptom.service, symptom.is_muted) == (loop.service, loop.is_muted)
+        and not symptom.cause.has_line_of(loop.cause)
+        and -ONSET_MS / 2 <= symptom.episode_ms - loop.since_ms <= ONSET_MS
+        and loop.condition is not None
+        and symptom.added <= loop.condition.max_delay_ns
+    )
 
 
 def _of_finding(finding: Finding, now_ms: int) -> Iterator[Symptom]:
@@ -105,13 +158,14 @@ def _of_finding(finding: Finding, now_ms: int) -> Iterator[Symptom]:
             title=finding.title,
             change=finding.change,
             cause=condition.cause,
-            since_ms=finding.since_ms,
-            episode_ms=finding.since_ms,
+            since_ms=condition.since_ms or finding.since_ms,
+            episode_ms=condition.since_ms or finding.since_ms,
             last_ms=condition.last_ms or now_ms,
             is_severe=condition.is_severe,
             is_lasting=condition.is_lasting,
             is_muted=finding.is_muted,
             is_crash_loop=kind is SymptomKind.DOWN and not finding.is_failing,
+            condition=condition,
             path=finding.path,
         )
 
@@ -119,8 +173,13 @@ def _of_finding(finding: Finding, now_ms: int) -> Iterator[Symptom]:
 def _of_evidence(finding: Finding, evidence: Evidence) -> Symptom:
     kind, handler = _OF_MEASURE[evidence.measure], evidence.handler
     left, right = (CallSummary.of_means(1, {evidence.measure: mean}) for mean in (evidence.before, evidence.after))
+    worst = None
+    if (peak := evidence.peak) and peak.mean > evidence.after:
+        then = replace(evidence, after=peak.mean, phase_ms=peak.start_ms, last_ms=peak.end_ms, peak=None)
+        worst = _of_evidence(finding, replace(then, cause=evidence.peak_cause or evidence.cause))
     return Symptom(
         key=_key(finding, kind, *handler),
+        worst=worst,
         kind=kind,
         service=finding.service,
         handler=handler if handler.name else None,

@@ -12,9 +12,14 @@ RECURRING_EPISODES: Final = 3
 EXACT_BURST_MS: Final = 7 * MS_PER_MINUTE // 2
 #: How long the opening message of mild trouble waits for its line, or for a finding in the service that it calls.
 CULPRIT_WAIT_MS: Final = 2 * MS_PER_MINUTE
+#: How long the message about dead processes waits for the checks to show what else died, and whether it is an outage.
+DEATH_WAIT_MS: Final = 25_000
+#: Services die together if their first or their latest deaths are at most this far apart.
+TOGETHER_MS: Final = 2 * MS_PER_MINUTE
 #: The closing message follows this long after the last finding, so that a pause does not cause two more messages.
 CLOSING_MS: Final = 7 * MS_PER_MINUTE
-#: The same for recurring trouble. An incident that has not notified can also reopen for this long.
+#: The same for recurring trouble, and without proof of a recovery.
+#: An incident that has not notified can also reopen for this long.
 RECURRENCE_MS: Final = 30 * MS_PER_MINUTE
 #: A death counts as current for this long.
 DEATH_MS: Final = 5 * MS_PER_MINUTE

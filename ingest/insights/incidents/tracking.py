@@ -1,83 +1,37 @@
-"""Follows incidents from check to check: they open, notify, end, may reopen, and close."""
+"""Follows incidents from check to check: they open, notify, may get worse, end, may reopen, and close."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
-import msgspec
 import xxhash
 from msgspec.structs import replace
 
-from ingest.alerting.rules.alerts import INCIDENT_LABEL, NEVER_NOTIFY
-from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.findings.causes import Wait
+from ingest.insights.findings.kinds import Harm, SymptomKind
 from ingest.insights.incidents.grouping import group_symptoms
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import (
     CLOSING_MS,
     CULPRIT_WAIT_MS,
+    DEATH_WAIT_MS,
     EXACT_BURST_MS,
     RECURRENCE_MS,
     RECURRING_EPISODES,
 )
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 
-ALERT_NAME: Final = "Incident"
 #: Per incident. A symptom's key may contain a line, so a long incident could collect any number.
 _MAX_PAST_SYMPTOMS: Final = 200
+#: Further messages per incident. Harm grows at most three times, but services may go down one after another.
+_MAX_ESCALATIONS: Final = 6
 
 
-class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """The symptoms of one cause. Times are Unix milliseconds, or 0 if the event has not happened."""
-
-    id: str
-    symptoms: tuple[Symptom, ...]  #: the culprit first; includes those that are over
-    since_ms: int
-    found_ms: int
-    fired_ms: int = 0  #: when the opening message became due
-    #: Identify its alert, and so stay as they were at ``fired_ms``.
-    fired_labels: tuple[tuple[str, str], ...] = ()
-    quiet_ms: int = 0  #: when its last finding disappeared
-    closed_ms: int = 0  #: from then on it cannot reopen, and the closing message is due
-
-    @property
-    def culprit(self) -> Symptom:
-        """The symptom that explains the others."""
-        return self.symptoms[0]
-
-    @property
-    def ended_ms(self) -> int:
-        """When its last symptom was last observed, or 0 while it goes on."""
-        return max(self.since_ms, *(symptom.last_ms for symptom in self.symptoms)) if self.quiet_ms else 0
-
-    @property
-    def is_severe(self) -> bool:
-        """Whether any symptom is or was severe."""
-        return any(symptom.is_severe for symptom in self.symptoms)
-
-    @property
-    def services(self) -> list[str]:
-        """The culprit's service, and then the affected ones."""
-        return list(dict.fromkeys(symptom.service for symptom in self.symptoms))
-
-    @property
-    def labels(self) -> tuple[tuple[str, str], ...]:
-        """The sorted labels of its alert, which silences and Alertmanager's routes match."""
-        return self.fired_labels or (
-            ("alertname", ALERT_NAME),
-            (INCIDENT_LABEL, self.id),
-            (LABEL_SERVICE_NAME, self.culprit.service),
-            ("severity", "critical" if self.is_severe else "warning"),
-        )
-
-    @property
-    def is_muted(self) -> bool:
-        """Whether the culprit's profiles ask for no notifications, as those of the demo do."""
-        return self.culprit.is_muted or NEVER_NOTIFY in self.culprit.diagnosis.labels.items()
-
-
-def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -> list[Incident]:
+def track(
+    known: Sequence[Incident], symptoms: Iterable[Symptom], has_recovered: Callable[[Symptom], bool], now_ms: int
+) -> list[Incident]:
     """Return the incidents that replace ``known``, which must include those that closed in the last ``RECURRENCE_MS``.
 
     An incident that has notified is always returned. Any other is dropped if its culprit has joined another incident.
@@ -85,12 +39,13 @@ def track(known: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int) -
     closed = [incident for incident in known if incident.closed_ms]
     unclosed = [incident for incident in known if not incident.closed_ms]
     unclosed.sort(key=lambda incident: (not incident.fired_ms, incident.found_ms, incident.id))
-    assigned = _assigned(unclosed, closed, _carried_over(unclosed, closed, symptoms), now_ms)
-    return [*closed, *(_advanced(incident, now_ms) for incident in assigned)]
+    assigned = _assigned(unclosed, closed, _carried_over(unclosed, closed, symptoms, now_ms), now_ms)
+    advanced = [_advanced(incident, has_recovered, now_ms) for incident in assigned]
+    return [*closed, *(replace(incident, elsewhere=_elsewhere(incident, advanced)) for incident in advanced)]
 
 
 def _carried_over(
-    unclosed: Sequence[Incident], closed: Sequence[Incident], symptoms: Iterable[Symptom]
+    unclosed: Sequence[Incident], closed: Sequence[Incident], symptoms: Iterable[Symptom], now_ms: int
 ) -> list[Symptom]:
     """Return the current symptoms with their past."""
     earlier = (symptom for incident in unclosed for symptom in incident.symptoms)
@@ -98,7 +53,7 @@ def _carried_over(
     # A victim may stay listed after its incident has closed, if it has too few calls to prove its recovery.
     settled = {(symptom.key, symptom.last_ms) for incident in closed for symptom in incident.symptoms}
     current = (symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled)
-    return [_continued(symptom, previous.get(symptom.key)) for symptom in current]
+    return [_continued(replace(symptom, found_ms=now_ms), previous.get(symptom.key)) for symptom in current]
 
 
 def _assigned(
@@ -122,25 +77,18 @@ def _assigned(
             yield _with_symptoms(incident, members[incident.id])
 
 
-def worst_first(incidents: Iterable[Incident]) -> list[Incident]:
-    """Sort incidents for display: the ongoing ones by severity, and then those that have ended, the latest first."""
-
-    def rank(incident: Incident) -> tuple[bool, int, int, bool, float, str]:
-        # A process that died has been replaced, unless its service is down.
-        kind_rank = {SymptomKind.DOWN: 0, SymptomKind.DYING: 2}.get(incident.culprit.kind, 1)
-        ended_ms = incident.ended_ms
-        return bool(ended_ms), -ended_ms, kind_rank, not incident.is_severe, -incident.culprit.growth, incident.id
-
-    return sorted(incidents, key=rank)
-
-
 def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
-    """Add what a finding forgets: its figure before the recovery, or its episodes. Each death is an episode."""
+    """Add what a finding forgets: its worst phase, its figure before the recovery, or its episodes."""
     if previous is None:
         return symptom
+    symptom = replace(symptom, worst=_worst(symptom, previous))
+    if symptom.kind is not SymptomKind.DYING or previous.episodes >= RECURRING_EPISODES:
+        symptom = replace(symptom, found_ms=previous.found_ms)
+    if previous.cause.wait is Wait.LOOP and symptom.last_ms <= previous.last_ms:  # the loop's finding ends first
+        symptom = replace(symptom, cause=previous.cause)
     if symptom.evidence:  # until its end is certain, the mean of a rise includes the minutes after the recovery
         return symptom if symptom.last_ms > previous.last_ms else replace(symptom, change=previous.change)
-    is_death = symptom.kind is SymptomKind.DYING
+    is_death = symptom.kind is SymptomKind.DYING  # each is an episode
     has_returned = symptom.last_ms > previous.last_ms if is_death else previous.is_over
     return replace(
         symptom,
@@ -148,6 +96,24 @@ def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
         episode_ms=symptom.episode_ms if has_returned else previous.episode_ms,
         episodes=previous.episodes + has_returned,
     )
+
+
+def _worst(symptom: Symptom, previous: Symptom) -> Symptom | None:
+    """Return the worst phase that is over, unless the present one is as bad. Only their means are final."""
+
+    def badness(phase: Symptom) -> tuple[Harm, bool, float]:
+        return phase.harm, not phase.is_crash_loop, phase.added
+
+    phases = [symptom, previous.worst]
+    if symptom.worst:
+        was_severe = symptom.is_severe or previous.is_severe
+        phases.append(
+            replace(symptom.worst, is_severe=was_severe, callee=previous.callee, diagnosis=previous.diagnosis)
+        )
+    if previous.is_over or badness(previous)[:2] > badness(symptom)[:2]:
+        phases.append(replace(previous, worst=None))
+    worst = max(filter(None, phases), key=badness)
+    return None if worst is symptom else worst
 
 
 def _recovering_victims(incident: Incident, symptoms: Sequence[Symptom]) -> Iterator[str]:
@@ -163,17 +129,22 @@ def _recovering_victims(incident: Incident, symptoms: Sequence[Symptom]) -> Iter
 def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
     """Return whether a group has the incident's culprit, or is led by a victim that has not recovered yet."""
     leader, culprit = group[0], incident.culprit
-    if leader.key == culprit.key:
+    if any(_takes_over(symptom, culprit) for symptom in group):
         return True
-    if any(symptom.key == culprit.key for symptom in group):
-        # A service that goes down is news, even if it was known to be slow.
-        return not (incident.fired_ms and leader.kind is SymptomKind.DOWN)
     is_victim = any(
         symptom.key == leader.key and (not symptom.is_over or symptom.last_ms >= leader.episode_ms)
         for symptom in incident.symptoms
     )
     # Until the message is sent, better evidence may still split an incident.
     return is_victim and bool(incident.fired_ms or culprit.is_over or leader.callee or leader.waits_for_pool)
+
+
+def _takes_over(symptom: Symptom, culprit: Symptom) -> bool:
+    """Memory that runs out shows as a forecast and as a death in turn, and a crash loop begins with single deaths."""
+    is_alike = (symptom.cause.is_memory and culprit.cause.is_memory) or (symptom.is_death and culprit.is_death)
+    return symptom.key == culprit.key or (
+        is_alike and (symptom.service, symptom.is_muted) == (culprit.service, culprit.is_muted)
+    )
 
 
 def _opened(group: Sequence[Symptom], closed: Sequence[Incident], now_ms: int) -> Incident:
@@ -192,7 +163,10 @@ def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
     keys, culprit = {symptom.key for symptom in current}, incident.culprit
     past = [replace(symptom, is_over=True) for symptom in incident.symptoms if symptom.key not in keys]
     symptoms = [*current, *past[:_MAX_PAST_SYMPTOMS]]
-    leader = next((group[0] for group in group_symptoms(current) if culprit.key in {own.key for own in group}), culprit)
+    groups = (group for group in group_symptoms(current) if any(_takes_over(own, culprit) for own in group))
+    leader = next(groups, [culprit])[0]
+    if (leader.kind, culprit.kind) == (SymptomKind.DYING, SymptomKind.DOWN) and leader.last_ms <= culprit.last_ms:
+        leader = culprit  # the deaths of an outage stay listed after it
     symptoms.sort(key=lambda symptom: (symptom.key != leader.key, symptom.service != leader.service))
     since_ms = incident.since_ms
     if leader.key != culprit.key and not incident.fired_ms:
@@ -210,17 +184,56 @@ def _goes_on(symptom: Symptom, culprit: Symptom, now_ms: int) -> bool:
     return symptom.kind is not SymptomKind.DYING and not has_ended_too
 
 
-def _advanced(incident: Incident, now_ms: int) -> Incident:
+def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
     current = [symptom for symptom in incident.symptoms if _goes_on(symptom, incident.culprit, now_ms)]
-    if current:
-        incident = replace(incident, quiet_ms=0)
-        if not incident.fired_ms and _is_due(incident, current, now_ms):
-            return replace(incident, fired_ms=now_ms, fired_labels=incident.labels)
-        return incident
-    quiet_ms = incident.quiet_ms or now_ms
+    if not current:
+        return _ending(replace(incident, quiet_ms=incident.quiet_ms or now_ms), has_recovered, now_ms)
+    incident = replace(incident, quiet_ms=0)
+    if not incident.fired_ms:
+        is_due = _is_due(incident, current, now_ms)
+        return _announced(replace(incident, fired_ms=now_ms, fired_labels=incident.labels)) if is_due else incident
+    if incident.announced_harm is None and ("severity", "critical") in incident.fired_labels:
+        return _announced(incident)
+    if len(incident.escalations_ms) < _MAX_ESCALATIONS and any(_is_news(symptom, incident) for symptom in current):
+        return _announced(replace(incident, escalations_ms=(*incident.escalations_ms, now_ms)))
+    return incident
+
+
+def _announced(incident: Incident) -> Incident:
+    """Record what the message that is now due says."""
+    current = [symptom for symptom in incident.symptoms if not symptom.is_over]
+    harm = max(incident.announced_harm or Harm.MILD, *(symptom.harm for symptom in current))
+    deaths = {*incident.announced_deaths, *(symptom.service for symptom in current if symptom.is_death)}
+    return replace(incident, announced_harm=harm, announced_deaths=tuple(sorted(deaths)))
+
+
+def _is_news(symptom: Symptom, incident: Incident) -> bool:
+    """Return whether a symptom is worse than all that was announced, for longer than a burst."""
+    if symptom.kind is SymptomKind.DOWN and symptom.service not in incident.announced_deaths:
+        return True
+    is_burst = symptom.evidence is not None and symptom.last_ms - symptom.evidence.severe_ms <= EXACT_BURST_MS
+    return symptom.harm > (incident.announced_harm or Harm.MILD) and _persists(symptom) and not is_burst
+
+
+def _ending(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
+    """Close an incident without findings once its calls succeed, or once they have had enough time to."""
+    is_overdue = now_ms - incident.quiet_ms >= RECURRENCE_MS
     may_recur = not incident.fired_ms or incident.culprit.episodes >= RECURRING_EPISODES
-    is_closed = now_ms - quiet_ms >= (RECURRENCE_MS if may_recur else CLOSING_MS)
-    return replace(incident, quiet_ms=quiet_ms, closed_ms=now_ms if is_closed else 0)
+    if not is_overdue and (may_recur or now_ms - incident.quiet_ms < CLOSING_MS):
+        return incident
+    lead = incident.described[0]
+    named = (symptom for symptom in incident.symptoms if symptom.key == lead.key or symptom.kind is SymptomKind.DOWN)
+    is_resolved = all(map(has_recovered, named))
+    return replace(incident, closed_ms=now_ms, is_unobserved=not is_resolved) if is_resolved or is_overdue else incident
+
+
+def _elsewhere(incident: Incident, incidents: Sequence[Incident]) -> tuple[tuple[str, str], ...]:
+    if not incident.fired_ms:
+        return ()
+    others = (other for other in incidents if other is not incident and other.fired_ms and not other.quiet_ms)
+    severe = (symptom for other in others for symptom in other.symptoms if symptom.is_severe and not symptom.is_over)
+    worst = {symptom.service: symptom for symptom in sorted(severe, key=lambda symptom: symptom.harm)}
+    return tuple((service, worst[service].predicates[0]) for service in incident.services if service in worst)
 
 
 def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool:
@@ -228,7 +241,12 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
     if incident.is_muted or not culprit.diagnosis.read_ms:
         return False
     if culprit.kind is SymptomKind.DOWN:
-        return True
+        is_own_fault = (
+            culprit.cause.site is not None and len({own.service for own in incident.symptoms if own.is_death}) == 1
+        )
+        return is_own_fault or now_ms - culprit.found_ms >= DEATH_WAIT_MS
+    if culprit.kind is SymptomKind.DYING and now_ms - culprit.found_ms < DEATH_WAIT_MS:
+        return False
     may_get_better_cause = culprit.callee or culprit.waits_for_pool or culprit.cause.site is None
     may_be_muted = culprit.diagnosis.has_failed and not culprit.diagnosis.labels
     if (
@@ -239,6 +257,8 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
 
 
 def _persists(symptom: Symptom) -> bool:
+    if symptom.is_minor:
+        return False
     if symptom.is_lasting or symptom.episodes >= RECURRING_EPISODES:
         return True
     return not symptom.evidence and symptom.last_ms - symptom.episode_ms > EXACT_BURST_MS

@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
+
+from msgspec.structs import replace
 
 from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.templates import Piece
 from ingest.insights.findings.briefs import brief_site
+from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.findings import endpoint, service_page
-from ingest.insights.findings.kinds import SYMPTOM_TRAITS, SymptomKind
-from ingest.insights.findings.thresholds import DEATH_HOURS
+from ingest.insights.findings.kinds import Harm, SymptomKind
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import ONSET_MS
-from ingest.insights.incidents.tracking import Incident
 from ingest.insights.service_stats.baselines import BEFORE, period_name
 from ingest.insights.service_stats.destinations import is_address
 from ingest.profiles.calls import Handler
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.text.statements import short_statement
 from ingest.text.units import counted, elapsed
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 _MAX_NAMED_SERVICES: Final = 5
 _MAX_STATEMENT_CHARS: Final = 120
+_MAX_DEAD_SERVICES, _MAX_BROKEN_SERVICES = 20, 3
+_PLURALS: Final = {"is": "are", "was": "were", "keeps": "keep"}
+#: Symptoms whose starts and ends differ by less share one period in a message.
+_SAME_TIME_MS: Final = 3 * MS_PER_MINUTE
 
 
 def plain(pieces: Iterable[Piece]) -> str:
@@ -33,36 +40,66 @@ def plain(pieces: Iterable[Piece]) -> str:
 
 
 def headline(incident: Incident) -> Iterator[Piece]:
-    """Yield who is in which trouble. A destination that several services wait for is the culprit itself."""
-    culprit = incident.culprit
-    waiting = {
-        symptom.service for symptom in incident.symptoms if symptom.cause.destination == culprit.cause.destination
-    }
-    is_shared = culprit.evidence is not None and is_address(culprit.cause.destination) and len(waiting) > 1
-    present, past = SYMPTOM_TRAITS[culprit.kind][:2]
-    if culprit.is_crash_loop:
-        present, past = "keeps crashing", "kept crashing"
-    elif culprit.kind is SymptomKind.DYING and culprit.episodes == 1:
-        present = past = "had a crash"
-    yield _name((culprit.callee or culprit.cause.destination) if is_shared else culprit.service)
-    yield _words(f" {past if incident.quiet_ms else present}")
+    """Yield who is in which trouble, as the subject and the rest."""
+    lead, *others = _reported(incident)
+    is_past, dead = bool(incident.quiet_ms), _dead_together(incident)
+    verb, _, rest = lead.predicates[is_past].partition(" ")
+    if alike := len({symptom.service for symptom in dead if symptom.predicates == lead.predicates} - {lead.service}):
+        yield from (_words(f"{alike + 1} services"), _words(f" {_PLURALS.get(verb, verb)} {rest}"))
+        return
+    yield from (_name(_subject(incident, lead)), _words(f" {verb} {rest}"))
+    victim = max(others, key=lambda symptom: symptom.harm, default=lead)
+    if victim.harm > lead.harm and victim.harm >= Harm.BROKEN:
+        yield from (_words(" and "), _name(victim.service), _words(f" {victim.predicates[is_past]}"))
+
+
+def _subject(incident: Incident, lead: Symptom) -> str:
+    """A destination that several services wait for is the culprit itself."""
+    destination = lead.cause.destination
+    waiting = {symptom.service for symptom in incident.symptoms if symptom.cause.destination == destination}
+    is_shared = lead.evidence is not None and is_address(destination) and len(waiting) > 1
+    return (lead.callee or destination) if is_shared else lead.service
+
+
+def _reported(incident: Incident) -> list[Symptom]:
+    """Return the leading symptom and those that go on, or all once the incident has ended."""
+    lead, *others = incident.described
+    return [lead, *(symptom for symptom in others if incident.quiet_ms or not symptom.is_over)]
+
+
+def _dead_together(incident: Incident) -> list[Symptom]:
+    """Return the symptoms about dead processes if the incident is about those of several services."""
+    symptoms = _reported(incident)
+    dead = [symptom for symptom in symptoms if symptom.is_death]
+    return dead if symptoms[0].is_death and len({symptom.service for symptom in dead}) > 1 else []
+
+
+def _death_toll(dead: Sequence[Symptom]) -> Iterator[Piece]:
+    services, (host, *more_hosts) = (
+        sorted({symptom.service for symptom in dead}),
+        {symptom.cause.host for symptom in dead},
+    )
+    yield _words("Processes were lost together")
+    if host and not more_hosts:
+        yield from (_words(" on "), _name(host))
+    for position, service in enumerate(services[:_MAX_DEAD_SERVICES]):
+        yield from (_words(", " if position else ": "), _name(service))
+    yield _words(f" and {unnamed} more." if (unnamed := len(services) - _MAX_DEAD_SERVICES) > 0 else ".")
 
 
 def effects(incident: Incident) -> Iterator[Piece]:
-    """Yield the sentence about the other routes and services, if there are any."""
-    culprit, is_past = incident.culprit, bool(incident.quiet_ms)
-    victims = [
-        symptom
-        for symptom in incident.symptoms
-        if (is_past or not symptom.is_over)
-        and (symptom.service != culprit.service or symptom.handler not in (None, culprit.handler))
-    ]
+    """Yield the sentences about the other routes and services, if there are any."""
+    (culprit, *others), is_past, dead = _reported(incident), bool(incident.quiet_ms), _dead_together(incident)
+    named = {(culprit.service, handler) for handler in (None, culprit.handler, incident.culprit.handler)}
+    victims = [symptom for symptom in others if (symptom.service, symptom.handler) not in named and symptom not in dead]
+    if dead:
+        yield from (*_death_toll(dead), _words(" " if victims else ""))
     by_service: dict[str, dict[Handler | None, Symptom]] = defaultdict(dict)
     for symptom in victims:
         by_service[symptom.service][symptom.handler] = symptom
     if not by_service:
         return
-    verb = "affect" if any(symptom.kind is SymptomKind.FAILING for symptom in victims) else "slow"
+    verb = "affect" if any(symptom.traits.harm >= Harm.BROKEN or symptom.is_death for symptom in victims) else "slow"
     yield _words(f"It also {verb}{'ed' if is_past else 's'} ")
     for position, (service, own) in enumerate(list(by_service.items())[:_MAX_NAMED_SERVICES]):
         other = "other " if service == culprit.service and culprit.handler else ""
@@ -78,8 +115,11 @@ def effects(incident: Incident) -> Iterator[Piece]:
 def cause(symptom: Symptom) -> Iterator[Piece]:
     """Yield the line of a symptom, what it calls or raises, and the host or release to which it is confined."""
     own = symptom.cause
+    if own.wait is Wait.LOOP:
+        yield _words(f"waiting for {own.wait}")
+        return
     line, detail = brief_site(own.site), short_statement(own.statement, _MAX_STATEMENT_CHARS) or own.operation
-    if symptom.kind in (SymptomKind.DOWN, SymptomKind.DYING):
+    if symptom.is_death:
         line, detail = own.brief_ending, ""
     elif symptom.kind is not SymptomKind.FAILING and (own.wait or own.destination):
         detail = ""
@@ -98,46 +138,61 @@ def cause(symptom: Symptom) -> Iterator[Piece]:
 
 def summary(incident: Incident) -> Iterator[Piece]:
     """Yield the whole message, without its link."""
-    culprit = incident.culprit
-    subject, predicate = headline(incident)
-    yield from (subject, predicate, _words(f" {_period(incident)}: "))
-    if subject.text != culprit.service:
-        yield from (_name(culprit.service), _words(" "))
-    yield from _figures(culprit)
-    if where := list(cause(culprit)):
-        is_site = culprit.cause.site and culprit.kind not in (SymptomKind.DOWN, SymptomKind.DYING)
-        yield from (_words(", in " if is_site else ", "), *where)
-    yield _words(".")
-    for symptom in incident.symptoms[1:]:
-        is_same_handler = culprit.handler and (symptom.service, symptom.handler) == (culprit.service, culprit.handler)
-        if is_same_handler and not symptom.is_over:
-            yield from (_words(" "), *_figures(symptom), _words("."))
+    (lead, *others), culprit, is_past = _reported(incident), incident.culprit, bool(incident.quiet_ms)
+    subject, *predicate = headline(incident)
+    yield from (subject, *predicate, _words(f" {_period(incident, lead)}: "))
+    if subject.text != lead.service or len(predicate) > 1:
+        yield from (_name(lead.service), _words(", " if lead.is_death else " "))
+    yield from _sentence(lead, is_past, has_cause=True)
+    for symptom in others:
+        if symptom.key == culprit.key and not (symptom.is_death and lead.is_death):
+            yield from (_words(" "), *_sentence(symptom, is_past, has_cause=not symptom.cause.has_line_of(lead.cause)))
+        elif lead.handler and (symptom.service, symptom.handler) == (lead.service, lead.handler):
+            yield from (_words(" "), *_sentence(symptom, is_past))
     if not culprit.waits_for_pool and any(
         symptom.waits_for_pool and symptom.service == culprit.service and not symptom.is_over
         for symptom in incident.symptoms
     ):
         yield _words(" Other calls wait for a database connection.")
-    if others := list(effects(incident)):
-        yield from (_words(" "), *others)
+    if affected := list(effects(incident)):
+        yield from (_words(" "), *affected)
+    # A victim gets its own figures if it is broken, or suffers more than the culprit.
+    worse = (symptom for symptom in others if symptom.harm > min(lead.harm, Harm.SEVERE) and not symptom.is_death)
+    worst = {symptom.service: symptom for symptom in sorted(worse, key=lambda symptom: (symptom.harm, symptom.added))}
+    for symptom in [symptom for symptom in worst.values() if symptom.service != lead.service][-_MAX_BROKEN_SERVICES:]:
+        yield from (_words(" "), _name(symptom.service), _words(f" {symptom.predicates[is_past]}: "))
+        yield from _sentence(symptom, is_past)
+    if incident.is_unobserved:
+        yield _words(" No recovery was seen.")
 
 
-def as_alert(incident: Incident) -> Alert:
-    """Return the alert of an incident whose opening message is or was due."""
-    pieces = tuple(summary(incident))
+def as_alert(incident: Incident, escalation: int | None = None) -> Alert:
+    """Return an alert of an incident that has notified: the opening one for 0, and by default the latest."""
+    latest = len(incident.escalations_ms)
+    number = latest if escalation is None else escalation
+    prefix = "Worse: " if number else ""
     if incident.closed_ms:
-        # Findings expire, so after that long the end of an incident proves no recovery.
-        is_expired = incident.quiet_ms - incident.since_ms >= (DEATH_HOURS - 1) * MS_PER_HOUR
-        pieces = (_words("No longer reported: " if is_expired else "Resolved: "), *pieces)
+        prefix = "No longer observed: " if incident.is_unobserved else "Resolved: "
+    pieces = [_words(prefix), *summary(incident)]
+    for service, predicate in incident.elsewhere[:_MAX_NAMED_SERVICES]:
+        pieces += _words(" In another incident, "), _name(service), _words(f" {predicate}.")
     return Alert(
-        labels=incident.labels,
+        labels=incident.labels_of(number),
         annotations=(("summary", plain(pieces)),),
         value=1.0,
         active_ms=incident.since_ms,
         state=AlertState.RESOLVED if incident.closed_ms else AlertState.FIRING,
-        fired_ms=incident.fired_ms,
+        fired_ms=(incident.fired_ms, *incident.escalations_ms)[min(number, latest)],
         resolved_ms=incident.closed_ms,
-        summary=pieces,
+        summary=tuple(pieces),
     )
+
+
+def superseded_alert(incident: Incident, escalation: int) -> Alert:
+    """Return an alert that a later one follows. A chat that displays its closing should not show all twice."""
+    service = dict(incident.labels)[LABEL_SERVICE_NAME]
+    short = _words("Closing the earlier alert about "), _name(service), _words(".")
+    return replace(as_alert(incident, escalation), summary=short)
 
 
 def symptom_path(incident: Incident, symptom: Symptom) -> str:
@@ -162,10 +217,28 @@ def symptom_path(incident: Incident, symptom: Symptom) -> str:
     return endpoint(symptom.service, symptom.handler, symptom.cause.site, since_ms, **compared, show=show)
 
 
+def period_ms(incident: Incident) -> tuple[int, int]:
+    """Return the start and the end, or 0, of what the headline says. That may be only a part of the incident."""
+    lead = incident.described[0]
+    since_ms = lead.since_ms if lead.since_ms > incident.since_ms + _SAME_TIME_MS else incident.since_ms
+    return since_ms, lead.last_ms if lead.last_ms < incident.ended_ms - _SAME_TIME_MS else incident.ended_ms
+
+
 def duration(incident: Incident) -> str:
-    """Return how long an incident that has ended lasted, or an empty string for a single event."""
-    seconds = (incident.ended_ms - incident.since_ms) // MS_PER_SECOND
-    return elapsed(seconds) if seconds > 0 else ""
+    """Return the length of that period, or an empty string if it goes on or is a single event."""
+    since_ms, ended_ms = period_ms(incident)
+    seconds = (ended_ms - since_ms) // MS_PER_SECOND
+    return "at least " * incident.is_unobserved + elapsed(seconds) if seconds > 0 else ""
+
+
+def _sentence(symptom: Symptom, is_past: bool, has_cause: bool = False) -> Iterator[Piece]:
+    yield from _figures(symptom)
+    if symptom.evidence and (phase_ms := symptom.evidence.phase_ms) > symptom.since_ms + MS_PER_MINUTE:
+        yield _words(f" {'from' if is_past else 'since'} {_clock(phase_ms, symptom.last_ms)}")
+    if has_cause and (where := list(cause(symptom))):
+        is_site = symptom.cause.site and not symptom.is_death and symptom.cause.wait is not Wait.LOOP
+        yield from (_words(", in " if is_site else ", "), *where)
+    yield _words(".")
 
 
 def _figures(symptom: Symptom) -> Iterator[Piece]:
@@ -177,15 +250,17 @@ def _figures(symptom: Symptom) -> Iterator[Piece]:
         yield from (_name(symptom.title), _words(", "), _name(symptom.change))
 
 
-def _period(incident: Incident) -> str:
-    start, last = (
-        datetime.fromtimestamp(time_ms / MS_PER_SECOND, UTC)
-        for time_ms in (incident.since_ms, incident.culprit.last_ms)
-    )
-    since = f"{start:%H:%M} UTC" if start.date() == last.date() else f"{start:%Y-%m-%d %H:%M} UTC"
+def _period(incident: Incident, lead: Symptom) -> str:
+    since_ms, _ = period_ms(incident)
+    since = _clock(since_ms, lead.last_ms)
     if lasted := duration(incident):
         return f"for {lasted} from {since}"
-    return f"{'at' if incident.quiet_ms or start == last else 'since'} {since}"
+    return f"{'at' if incident.quiet_ms or since_ms == lead.last_ms else 'since'} {since}"
+
+
+def _clock(time_ms: int, last_ms: int) -> str:
+    time, last = (datetime.fromtimestamp(at_ms / MS_PER_SECOND, UTC) for at_ms in (time_ms, last_ms))
+    return f"{time:%H:%M} UTC" if time.date() == last.date() else f"{time:%Y-%m-%d %H:%M} UTC"
 
 
 def _words(text: str) -> Piece:

@@ -10,6 +10,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from ingest.insights.process_state.thresholds import BUSY_MINUTES, LOOP_CRASHES, MAX_RESTART_SECONDS, OUTAGE_SECONDS
+from ingest.profiles.process_state import ON_DEMAND, STOPPED
 from ingest.profiles.stacks.columns import Labels
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
@@ -30,18 +31,20 @@ class Program(NamedTuple):
 
     first_ms: int
     last_ms: int
-    has_stopped: bool  #: in order
+    has_stopped: bool  #: in order, or by a platform that freezes idle instances
+    host: str
 
     @classmethod
-    def of(cls, heartbeats: Iterable[tuple[int, bool]]) -> Program:
-        """``heartbeats`` has at least one timestamp, each with whether it reports a stop."""
+    def of(cls, heartbeats: Iterable[tuple[int, str]], host: str) -> Program:
+        """``heartbeats`` has at least one timestamp, each with its frame."""
         ordered = sorted(heartbeats)
         restarts_ms = [
             time_ms
-            for (previous_ms, was_stop), (time_ms, _) in pairwise(ordered)
-            if was_stop or time_ms - previous_ms > OUTAGE_MS
+            for (previous_ms, frame), (time_ms, _) in pairwise(ordered)
+            if frame == STOPPED or time_ms - previous_ms > OUTAGE_MS
         ]
-        return cls(max([ordered[0][0], *restarts_ms]), *ordered[-1])
+        last_ms, frame = ordered[-1]
+        return cls(max([ordered[0][0], *restarts_ms]), last_ms, frame in (STOPPED, ON_DEMAND), host)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +54,7 @@ class ServiceActivity:
     calls_ms: Sequence[int]  #: the start of each upload interval in which a request or a task ended
     crashes: Sequence[Crash]
     programs: Sequence[Program]  #: empty for profilers before 0.11
+    last_upload_ms: int = 0  #: of any process; known only if there are crashes
 
 
 class OutageKind(Enum):
@@ -68,6 +72,8 @@ class Outage(NamedTuple):
     kind: OutageKind
     since_ms: int
     crashes: Sequence[Crash] = ()
+    is_serving: bool = False  #: calls have ended between the crashes
+    host: str = ""  #: on which all its programs vanished
 
 
 def was_busy(calls_ms: Sequence[int]) -> bool:
@@ -89,10 +95,16 @@ def find_crash_loop(activity: ServiceActivity, now_ms: int) -> Outage | None:
         return None
     loop = max(loops, key=lambda streak: streak[-1])
     since_ms, previous_ms, last_ms = loop[0], loop[-2], loop[-1]
-    # Supervisors double their delay between restarts.
-    if now_ms - last_ms > min(max(OUTAGE_MS, 2.5 * (last_ms - previous_ms)), MAX_RESTART_MS):
-        return None
     deaths = [death for death in deaths if death.time_ms >= since_ms]
+    # Supervisors double their delay between restarts. They also give up, so the loop is over only if something has run.
+    if now_ms - last_ms > min(max(OUTAGE_MS, 2.5 * (last_ms - previous_ms)), MAX_RESTART_MS):
+        end_ms = deaths[-1].time_ms
+        # A server's master outlives its workers for a while, and a script of the service has no heartbeats.
+        alive_ms = max((program.last_ms for program in activity.programs), default=activity.last_upload_ms)
+        has_run = (
+            max(activity.calls_ms, default=0) > end_ms or alive_ms > min(end_ms, now_ms - OUTAGE_MS) + MS_PER_MINUTE
+        )
+        return None if has_run else Outage(OutageKind.CRASHED, since_ms, deaths)
     later_calls_ms = [time_ms for time_ms in activity.calls_ms if time_ms > loop[-LOOP_CRASHES]]
     if not later_calls_ms:
         # Until its next upload, a process that survives cannot show that it still serves.
@@ -104,7 +116,7 @@ def find_crash_loop(activity: ServiceActivity, now_ms: int) -> Outage | None:
     # The first calls after a long interruption end the outage at once.
     earlier_ms = max((time_ms for time_ms in activity.calls_ms if time_ms <= last_ms), default=0)
     has_recovered = later_calls_ms[0] > max(last_ms, earlier_ms + OUTAGE_MS)
-    return None if has_recovered else Outage(OutageKind.CRASH_LOOP, since_ms, deaths)
+    return None if has_recovered else Outage(OutageKind.CRASH_LOOP, since_ms, deaths, is_serving=True)
 
 
 def find_interruption(activity: ServiceActivity, now_ms: int) -> Outage | None:
@@ -119,10 +131,15 @@ def find_interruption(activity: ServiceActivity, now_ms: int) -> Outage | None:
     last_crash_ms = crashes[-1].time_ms if crashes else 0
     unstopped = [program for program in programs if not program.has_stopped]
     alive = [program for program in unstopped if program.last_ms > max(now_ms - OUTAGE_MS, last_crash_ms)]
-    # A program that was replaced by a later one is not missing.
-    restart_ms = max((program.first_ms for program in programs if program in alive or program.has_stopped), default=0)
-    if any(restart_ms < program.last_ms <= now_ms - OUTAGE_MS for program in unstopped):
-        return Outage(OutageKind.CRASHED if crashes else OutageKind.VANISHED, last_call_ms, crashes)
+    # A program that was replaced is not missing. In a rolling deploy, its successor starts first.
+    others = [program for program in programs if program in alive or program.has_stopped]
+    restart_ms = max((program.first_ms for program in others), default=0)
+    missing = [program for program in unstopped if restart_ms + OUTAGE_MS < program.last_ms <= now_ms - OUTAGE_MS]
+    if missing and crashes:
+        return Outage(OutageKind.CRASHED, last_call_ms, crashes)
+    if missing and not others:  # without a death, only the loss of all programs is evidence
+        host, *more = {program.host for program in missing}
+        return Outage(OutageKind.VANISHED, last_call_ms, host="" if more else host)
     if alive or any(program.first_ms <= last_call_ms and program.last_ms > now_ms - OUTAGE_MS for program in unstopped):
         return Outage(OutageKind.IDLE, last_call_ms)
     stop_ms = max((program.last_ms for program in programs if program.has_stopped), default=0)

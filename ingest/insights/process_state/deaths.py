@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+import numpy as np
+
 from ingest.insights.process_state.reader import ProcessStateReader, event_id, only, upload_at
 from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
@@ -27,10 +29,13 @@ from ingest.profiles.processes import LABEL_PROCESS
 from ingest.profiles.stacks.call_sites import CallSite, call_sites
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_HOUR
 
 #: The calls of this many handlers are listed with their stacks, which takes two queries each.
 _MAX_HANDLERS: Final = 5
 _MAX_MEMORY_LINES: Final = 8
+#: Growth before a death is looked for in this period, and counts from this factor and size.
+_GROWTH_MS, _MIN_GROWTH_FACTOR, _MIN_GROWTH_BYTES = 12 * MS_PER_HOUR, 1.3, 32 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +145,20 @@ def read_last_memory(reader: ProcessStateReader, sel: Selection, death: Death) -
         limits.pop() if len(limits) == 1 else None,
         tuple(lines),
     )
+
+
+def read_last_growth(reader: ProcessStateReader, sel: Selection, death: Death) -> tuple[int, int] | None:
+    """Return the resident bytes of a process after its start-up and at its death, if it was growing until then."""
+    last = upload_at(replace(sel, matchers=()), death.process, death.time_ms)
+    _, [resident] = reader.totals(replace(last, start_ms=death.time_ms - _GROWTH_MS), (RESIDENT,), (), by_leaf=False)
+    sizes = resident.total[resident.step.argsort()]
+    # Its predecessors had the same labels.
+    life = sizes[np.flatnonzero(_MIN_GROWTH_FACTOR * sizes[1:] < sizes[:-1]).max(initial=-1) + 1 :].tolist()
+    if len(life) < 4:
+        return None
+    first, middle, end = life[max(1, len(life) // 10)], life[len(life) // 2], life[-1]
+    has_grown = end >= max(_MIN_GROWTH_FACTOR * first, first + _MIN_GROWTH_BYTES)
+    return (first, end) if has_grown and 4 * (end - middle) >= end - first else None
 
 
 def _interrupted_calls(reader: ProcessStateReader, last: Selection, handler: Handler) -> Iterator[InterruptedCalls]:

@@ -13,12 +13,14 @@ from django.test import Client
 from ingest.adapters.alerting import destination_records, incident_records
 from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.notifier import AlertOrigin, Receiver
-from ingest.alerting.rules.payloads import for_webhook
+from ingest.alerting.rules.payloads import AGAIN_MS, for_webhook
+from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.findings import Finding
 from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
 from ingest.profiles.retention_rules import Periods, parse_retention_rules
 from ingest.text.service_lines import finding_lines, history_lines
 from ingest.wiring import incidents, processes, silences
+from tests.support.findings.simulated_process import Call, SimulatedProcess, tenant_of
 from tests.support.findings.stored_incidents import store_findings
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
 from tests.support.querying.memory_sources import MemorySources
@@ -36,6 +38,7 @@ class Outage:
     start_ms: int = field(default_factory=lambda: time.time_ns() // 10**6 - 120 * MINUTE_MS)
     received: list[dict[str, Any]] = field(default_factory=list)
     is_accepted: bool = True
+    again_ms: int | None = None
 
     def tick(self, minute: int, findings: Sequence[Finding]) -> None:
         now_ms = self.start_ms + minute * MINUTE_MS
@@ -43,7 +46,7 @@ class Outage:
         incidents.update(TENANT, findings, now_ms)
         of_two_workers = [due for _ in range(2) for due in incidents.due_notifications(TENANT, lambda: now_ms)]
         for name, _, pending in of_two_workers:
-            if pending.is_for(receiver := Receiver(name, None, self._send, lambda _: silences.stored(TENANT))):
+            if pending.is_for(receiver := Receiver(name, self.again_ms, self._send, lambda _: silences.stored(TENANT))):
                 pending.tell(receiver)
 
     def run(self, first: int, last: int) -> list[str]:
@@ -51,6 +54,14 @@ class Outage:
         for minute in range(first, last + 1):
             self.tick(minute, cascade(minute, self.start_ms) if minute <= 10 else [])
         return [payload["status"] for payload in self.received]
+
+    def worsen(self, first: int, last: int) -> list[str]:
+        """The cascade lasts 30 minutes, and fails in the last 15. Return the status and severity of all messages."""
+        failures = {"measure": Measure.FAILURES, "before": 0.0, "after": 1.0, "is_severe": True}
+        for minute in range(first, last + 1):
+            failing = rise("inventory", "/price", minute - 15, since_ms=self.start_ms + 15 * MINUTE_MS, **failures)
+            self.tick(minute, [*cascade(minute, self.start_ms), *[failing] * (minute > 15)] if minute <= 30 else [])
+        return [f"{payload['status']} {payload['commonLabels']['severity']}" for payload in self.received]
 
     def _send(self, origin: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
         if self.is_accepted:
@@ -61,8 +72,13 @@ class Outage:
 @pytest.fixture
 def outage() -> Iterator[Outage]:
     destination_records.save_matches(TENANT, LINKS, 1)
-    with processes.override(inbox=FixedInbox(), querier=MemorySources().querier(), tenant_settings=default_settings()):
-        yield Outage()
+    outage = Outage()
+    recovered = SimulatedProcess((("service_name", "inventory"),), outage.start_ms)
+    for minute in (12, 32):
+        recovered.count(60 * minute, Call(0, 0.028, (("method", "GET"), ("route", "/price"))))
+    querier = tenant_of(recovered).querier(outage.start_ms + 120 * MINUTE_MS)
+    with processes.override(inbox=FixedInbox(), querier=querier, tenant_settings=default_settings()):
+        yield outage
 
 
 def post(client: Client, path: str, **body: object) -> None:
@@ -89,6 +105,42 @@ def test_a_receiver_that_was_unavailable_catches_up(outage: Outage, chat: None, 
     outage.run(4, minute)
     outage.is_accepted = True
     assert outage.run(minute + 1, 23) == expected
+
+
+def test_an_escalation_is_a_further_alert_and_both_are_resolved(client: Client, outage: Outage, chat: None) -> None:
+    assert outage.worsen(14, 40) == ["firing warning", "firing critical", "resolved warning", "resolved critical"]
+    keys, texts = ([payload[name] for payload in outage.received] for name in ("groupKey", "text"))
+    assert keys[2] == keys[0] != keys[1] == keys[3]
+    assert texts[1].startswith("Worse: inventory is failing since")
+    assert texts[3].startswith("Resolved: inventory was failing for 15 min")
+    [incident] = client.get("/api/v1/incidents").json()["incidents"]
+    assert (incident["is_resolved"], incident["symptoms"][0]["kind"]) == (True, "failing")
+    assert not IncidentDelivery.objects.exists()
+
+
+def test_a_known_chat_gets_one_closing_message(client: Client, outage: Outage) -> None:
+    post(client, "receivers", name="chat", url="https://hooks.slack.com/services/a", incidents=True)
+    assert outage.worsen(14, 40) == ["firing warning", "firing critical", "resolved critical"]
+    assert not IncidentDelivery.objects.exists()
+
+
+def test_both_alerts_are_resent_so_that_alertmanager_resolves_neither_early(outage: Outage, chat: None) -> None:
+    outage.again_ms = AGAIN_MS
+    assert outage.worsen(14, 22)[-4:] == ["firing warning", "firing critical"] * 2
+
+
+def test_a_silence_of_warnings_does_not_hide_the_escalation(client: Client, outage: Outage, chat: None) -> None:
+    post(client, "silences", labels={"alertname": "Incident", "severity": "warning"}, duration="1h")
+    assert outage.worsen(14, 40) == ["firing critical", "resolved critical"]
+
+
+def test_without_successful_calls_an_incident_ends_as_unobserved(client: Client, outage: Outage, chat: None) -> None:
+    with processes.override(querier=MemorySources().querier()):
+        assert outage.run(10, 40) == ["firing"]
+        assert outage.run(41, 41) == ["firing", "resolved"]
+    assert outage.received[-1]["text"].startswith("No longer observed: inventory was slow for at least 10 min")
+    assert "No recovery was seen." in client.get("/incidents").content.decode()
+    assert client.get("/api/v1/incidents").json()["incidents"][0]["is_resolved"] is False
 
 
 def test_receivers_get_incidents_only_on_request(client: Client, outage: Outage, settings: Any) -> None:

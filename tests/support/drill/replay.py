@@ -10,7 +10,7 @@ from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.findings.state import FindingsState
-from ingest.insights.incidents.tracking import Incident
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.watch import update_incidents
 from ingest.insights.incidents.wording import as_alert
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -61,6 +61,6 @@ def replay(recording: Recording) -> Iterator[Tick]:
         messages = [
             Message(seconds, for_webhook(AlertOrigin("", "", 0), [as_alert(incident)], (), "chat.example"))
             for incident in incidents
-            if incident.fired_ms and now_ms in (incident.fired_ms, incident.closed_ms)
+            if incident.fired_ms and now_ms in (incident.fired_ms, *incident.escalations_ms, incident.closed_ms)
         ]
         yield Tick(seconds, links, incidents, messages)

@@ -28,7 +28,7 @@ def store_findings(tenant: str, judged_ms: int, findings: Sequence[Finding] = ()
 def store_cascade(tenant: str) -> str:
     """Store an ongoing incident whose opening message was accepted ten minutes ago. Return its id."""
     fired_ms = time.time_ns() // 10**6 - 10 * MINUTE_MS
-    [incident] = track([], linked(cascade(10, fired_ms - 10 * MINUTE_MS), fired_ms), fired_ms)
+    [incident] = track([], linked(cascade(10, fired_ms - 10 * MINUTE_MS), fired_ms), lambda _: True, fired_ms)
     incident_records.save(tenant, [], [incident], _subscribers(tenant), fired_ms)
     IncidentDelivery.objects.filter(incident__tenant=tenant).update(sent_ms=fired_ms)
     return incident.id

@@ -50,7 +50,7 @@ class Tenant:
         )
         self._pending.append((one, Group(samples, next(_NUMBERS), time_ns, named, types, round(seconds * 1e9))))
 
-    def querier(self) -> Querier:
+    def querier(self, now_ms: int = NOW_MS) -> Querier:
         """Return a querier for the profiles added so far."""
         if self._pending:
             record = push(*(group for _, group in self._pending), tenant=TENANT)
@@ -60,7 +60,7 @@ class Tenant:
             )
             self.sources.heads.setdefault("a", Head("head-a", TENANT, "a", 0)).append(replace(record, groups=groups))
             self._pending.clear()
-        return self.sources.querier()
+        return self.sources.querier(now_ms=now_ms)
 
     def findings(self, minutes_ago: int = 0) -> list[Finding]:
         """Return the findings of a check that runs ``minutes_ago`` and has no previous state."""

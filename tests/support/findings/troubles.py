@@ -11,8 +11,9 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Evidence, Finding
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom, symptoms_of
-from ingest.insights.incidents.tracking import Incident, track
+from ingest.insights.incidents.tracking import track
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.call_sites import CallSite
 
@@ -87,6 +88,10 @@ def notifications(checks: Iterable[tuple[int, Sequence[Finding]]]) -> Iterator[t
         if not incidents and now_ms not in by_time:
             continue
         known = [incident for incident in incidents if not 0 < incident.closed_ms < now_ms - 30 * MINUTE_MS]
-        incidents = track(known, linked(by_time.get(now_ms, ()), now_ms), now_ms)
+        incidents = track(known, linked(by_time.get(now_ms, ()), now_ms), lambda _: True, now_ms)
         fired = (incident for incident in incidents if incident.fired_ms)
-        yield from ((now_ms, incident) for incident in fired if now_ms in (incident.fired_ms, incident.closed_ms))
+        yield from (
+            (now_ms, incident)
+            for incident in fired
+            if now_ms in (incident.fired_ms, *incident.escalations_ms, incident.closed_ms)
+        )

@@ -63,7 +63,7 @@ class MemorySources:
         """Serve a request, passing both the request and the response through their wire encoding."""
         return decode_reply(encode_reply(execute_read(decode_request(encode_request(request)), [head.snapshot()])))
 
-    def querier(self, limits: Limits | None = None) -> Querier:
+    def querier(self, limits: Limits | None = None, now_ms: int = NOW_MS) -> Querier:
         chosen = limits if limits is not None else Limits()
         fanout = QueryFanout(self, self, self, 1.0, max_blocks=100)
-        return Querier(fanout, lambda tenant: chosen, lambda: NOW_MS, comparer_of=FunctionComparer)
+        return Querier(fanout, lambda tenant: chosen, lambda: now_ms, comparer_of=FunctionComparer)

@@ -11,7 +11,8 @@ from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
-from ingest.insights.incidents.tracking import Incident, track
+from ingest.insights.incidents.incident import Incident
+from ingest.insights.incidents.tracking import track
 from ingest.insights.incidents.wording import as_alert, headline, plain, symptom_path
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
 
@@ -83,7 +84,7 @@ def test_a_slow_service_that_goes_down_notifies_again() -> None:
 
 def test_deaths_notify_once_they_keep_returning() -> None:
     sent = messages(lambda minute: [outage(FindingKind.DEATH, "shop", at(minute // 20 * 20))], 120)
-    assert sent == [(40, "shop is losing processes"), (135, "shop lost processes")]
+    assert sent == [(41, "shop is losing processes"), (135, "shop lost processes")]
 
 
 def episodes(period: int, length: int) -> Callable[[int], list[Finding]]:
@@ -116,10 +117,10 @@ def test_whatever_the_findings_each_symptom_has_one_incident_and_each_opening_on
             for (service, route), (start, end) in periods.items()
             if start <= minute < end and rng.random() < 0.9
         ]
-        incidents = track(incidents, linked(findings, at(minute)), at(minute))
+        incidents = track(incidents, linked(findings, at(minute)), lambda _: True, at(minute))
         current = [symptom.finding for incident in incidents for symptom in incident.symptoms if not symptom.is_over]
         assert sorted(current) == sorted(finding.id for finding in findings)
-        fired = {incident.id: incident.labels for incident in incidents if incident.fired_ms}
+        fired = {incident.id: incident.labels_of(0) for incident in incidents if incident.fired_ms}
         assert labels.items() <= fired.items()
         labels = fired
     assert labels

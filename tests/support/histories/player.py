@@ -1,0 +1,42 @@
+"""Plays a history through the analysis, down to what a webhook receives."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.payloads import for_webhook
+from tests.support.histories.uploads import ORIGIN_MS, UploadStore
+from tests.support.histories.worker import SimulatedWorker
+from tests.support.histories.world import STEP, History, Ledger, simulate
+
+#: Twice the server's default, which halves the cost.
+TICK = 2 * STEP
+
+
+class ChatMessage(NamedTuple):
+    at: int
+    text: str
+    status: str
+    labels: dict[str, str]
+
+
+def play(history: History) -> tuple[Ledger, list[ChatMessage]]:
+    """Return what the clients saw, and the messages of a receiver that deduplicates as the manual advises."""
+    ledger: Ledger = {}
+    uploads, pause = dict(simulate(history, ledger)), history.server_pause
+    store, waiting, messages = UploadStore(uploads.values()), [], dict[Any, ChatMessage]()
+    worker = SimulatedWorker(store.querier, {f"{service.name}:80": service.name for service in history.services})
+    first = min(pause.start or history.seconds, *(event.start for event in history.events)) - 2 * TICK
+    for at, upload in uploads.items():
+        waiting.append(upload)
+        if at < first or at % TICK or at in pause:
+            continue
+        if at - TICK not in pause:  # the first tick after a restart precedes the profilers' retries
+            store.add(waiting)
+            waiting.clear()
+        for alert in worker.tick(ORIGIN_MS + 1000 * (at + 4)):
+            payload = for_webhook(AlertOrigin("", "", 0), [alert], (), "chat.example")
+            message = ChatMessage(at, payload["text"].replace("`", ""), payload["status"], payload["commonLabels"])
+            messages.setdefault((payload["groupKey"], payload["status"]), message)
+    return ledger, list(messages.values())

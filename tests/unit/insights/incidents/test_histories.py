@@ -1,0 +1,18 @@
+"""The messages about generated histories agree with what the clients saw. ``make histories`` plays more."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.histories.generator import FAULTS, generate
+from tests.support.histories.invariants import Judge
+from tests.support.histories.player import play
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2 * len(FAULTS)))
+def test_messages_are_true(seed: int) -> None:
+    history = generate(seed)
+    ledger, messages = play(history)
+    assert messages
+    assert Judge(history, ledger, messages).violations() == []
