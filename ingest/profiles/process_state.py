@@ -43,8 +43,8 @@ WEB_POOL: Final = "web"
 HEARTBEATS: Final = ProfileType("heartbeats", "heartbeats", "count", "", "")
 SERVING: Final = "serving"
 STOPPED: Final = "stopped"
-#: The only frame before the stop on a platform that freezes idle instances, so that silence proves nothing.
-ON_DEMAND: Final = "on demand"
+#: The only frame before the stop if silence would prove nothing, as on a platform that freezes idle instances.
+TRANSIENT: Final = "transient"
 
 #: The leaf frame of a call that failed because its process ended is this prefix and the ending.
 ENDED_PREFIX: Final = "process ended: "

@@ -143,6 +143,13 @@ class ProcessProfiler:
         if self.is_running:
             self._channel.report_pool(name, workers)
 
+    def report_stopping(self, waits: bool) -> None:
+        """See :meth:`Channel.report_stopping`. Without ``waits``, this is safe in a signal handler."""
+        if self._recorder is not None and self.is_running:
+            if waits:
+                self._recorder.flush()
+            self._channel.report_stopping(waits)
+
     def report_timeout(self, pid: int) -> None:
         """See :meth:`Channel.report_timeout`."""
         if self.is_running:

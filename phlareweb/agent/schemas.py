@@ -56,6 +56,7 @@ WORKERS = ProfileSchema("workers", (("busy", _NS), ("capacity", _NS)))
 #: The pool of a web server's workers. Other pools run tasks.
 WEB_POOL = "web"
 #: From the first process of a server, for all its processes. The frame is ``serving``, ``idle`` or ``stopped``.
+#: ``transient`` replaces the first two if silence would prove nothing, see ``platforms``.
 HEARTBEATS = ProfileSchema("heartbeats", (("heartbeats", _COUNT),))
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), ("errors", _COUNT)))

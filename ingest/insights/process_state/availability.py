@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from ingest.insights.process_state.thresholds import BUSY_MINUTES, LOOP_CRASHES, MAX_RESTART_SECONDS, OUTAGE_SECONDS
-from ingest.profiles.process_state import ON_DEMAND, STOPPED
+from ingest.profiles.process_state import STOPPED, TRANSIENT
 from ingest.profiles.stacks.columns import Labels
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
@@ -31,7 +31,7 @@ class Program(NamedTuple):
 
     first_ms: int
     last_ms: int
-    has_stopped: bool  #: in order, or by a platform that freezes idle instances
+    has_stopped: bool  #: in order, or it is transient and may have
     host: str
 
     @classmethod
@@ -44,7 +44,7 @@ class Program(NamedTuple):
             if frame == STOPPED or time_ms - previous_ms > OUTAGE_MS
         ]
         last_ms, frame = ordered[-1]
-        return cls(max([ordered[0][0], *restarts_ms]), last_ms, frame in (STOPPED, ON_DEMAND), host)
+        return cls(max([ordered[0][0], *restarts_ms]), last_ms, frame in (STOPPED, TRANSIENT), host)
 
 
 @dataclass(frozen=True, slots=True)

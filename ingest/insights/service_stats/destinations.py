@@ -140,11 +140,19 @@ def _candidates(traffic: Traffic, sole_claims: Collection[HostClaim]) -> dict[st
         succeeded = sent - traffic.failed.get(destination, 0)
         if succeeded.sum() < _MIN_CALLS:
             continue
-        # nginx's usual setting, `Host $host`, drops the port.
-        exact, portless = host_digest(destination), host_digest(destination.rpartition(":")[0])
-        matches[destination] = _best_claim(
-            sent, succeeded, {claim: traffic.received[claim] for claim in claims[exact]}, sole_claims
-        ) or _best_claim(sent, succeeded, {claim: traffic.received[claim] for claim in claims[portless]}, ())
+        # nginx's usual setting, `Host $host`, drops the port. Some clients drop the final dot of an absolute name.
+        host, _, port = destination.rpartition(":")
+        exact, portless = (
+            {
+                claim: traffic.received[claim]
+                for name in (host, host.removesuffix("."))
+                for claim in claims[host_digest(name + suffix)]
+            }
+            for suffix in (f":{port}", "")
+        )
+        matches[destination] = _best_claim(sent, succeeded, exact, sole_claims) or _best_claim(
+            sent, succeeded, portless, ()
+        )
     # The same requests cannot be the calls to two ports.
     uses = Counter(matches.values())
     return {name: claim if uses[claim] == 1 else None for name, claim in matches.items()}

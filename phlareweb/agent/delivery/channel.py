@@ -139,6 +139,14 @@ class Channel:
         self.server_pid, self._pools = _getpid(), {_getpid(): (name, workers)}
         self._request(self._message(Request.NOTHING), 0)
 
+    def report_stopping(self, waits: bool) -> None:
+        """Have the uploader report an orderly stop now, because a kill may end it. Forks have no heartbeats.
+
+        With ``waits``, the process will run no exit handlers, so it waits for the upload as :meth:`close` does.
+        """
+        if _getpid() == self._origin_pid:
+            self._request(self._message(Request.FLUSH, is_stopping=True), protocol.EXIT_WAIT_SECONDS * waits)
+
     def report_timeout(self, pid: int) -> None:
         """Notify the uploader that a worker is about to be ended, and wait until it has read the worker's calls."""
         self._request(self._message(Request.NOTHING, timed_out_pid=pid), _TIMEOUT_REPORT_SECONDS)

@@ -14,6 +14,7 @@ from phlareweb.agent.delivery.cgroups import MemoryCgroup
 from phlareweb.agent.delivery.distributions import PackageInventories
 from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
 from phlareweb.agent.delivery.event_log import EventLog
+from phlareweb.agent.delivery.platforms import may_fall_silent
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
 from phlareweb.agent.delivery.profiles import (
@@ -62,7 +63,8 @@ class _Window:
 class Outbox:
     """Everything between a decoded profile and the network. Only the threads of :attr:`queues` send."""
 
-    def __init__(self, processes: ProcessTable, reporter: Reporter) -> None:
+    def __init__(self, processes: ProcessTable, reporter: Reporter, has_own_init: bool = False) -> None:
+        self._has_own_init = has_own_init
         self._processes, self._reporter = processes, reporter
         self._sources, self._packages = SourceReader(), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
@@ -86,8 +88,10 @@ class Outbox:
         for wall in [profile for profile in profiles if profile.schema == schemas.WALL]:
             if process.message.pool is not None:
                 profiles.append(worker_profile(*process.message.pool, wall, residual))
-            if process.activity:  # only with wall time, of which a frozen process has none
-                profiles += _profiles(_heartbeat(process.activity), wall.start_ns, wall.end_ns)
+            # Only with wall time, of which a frozen process has none.
+            if process.activity and not process.is_stopping:
+                frame = "transient" if may_fall_silent(process.message.pid, self._has_own_init) else process.activity
+                profiles += _profiles(_heartbeat(frame), wall.start_ns, wall.end_ns)
                 process.activity = "idle"
         if process.run is not None:
             process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
@@ -138,7 +142,7 @@ class Outbox:
             process.measure()
         if ending is None:
             self.close_log(process)
-            self._add_stop(process)
+            self.add_stop(process)
         else:
             self._add_ending(process, ending._replace(is_timed_out=process.timed_out_calls is not None))
         # A short program has already freed its data, so it reports its peak as memory in use.
@@ -207,8 +211,10 @@ class Outbox:
             # A worker that is timed out may unwind its call before it exits.
             events[schemas.DEATHS] = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
             process.root.worker_death_ns = now_ns
-        elif not ending.is_death(True, calls):
-            self._add_stop(process)
+            if process.root.is_stopping:  # a kill after the grace period belongs to the stop
+                self.add_stop(process.root)
+        elif not (ending.is_death(True, calls) or process.is_stopping):
+            self.add_stop(process)
         if (run := process.run) is not None and run.pid == process.message.pid and run.is_open:
             for child in self._processes:
                 if child.run is run and child.log is not None:
@@ -219,10 +225,10 @@ class Outbox:
                 )
         self._add_stamped(process, _profiles(events, now_ns, now_ns))
 
-    def _add_stop(self, process: ProfiledProcess) -> None:
+    def add_stop(self, process: ProfiledProcess) -> None:
         """Report that the heartbeats of a process end on purpose."""
         if process.activity:
-            now_ns = time.monotonic_ns()
+            now_ns, process.is_stopping = time.monotonic_ns(), True
             self._add_stamped(process, _profiles(_heartbeat("stopped"), now_ns, now_ns))
 
     def _add_snapshots(self, processes: list[ProfiledProcess]) -> None:

@@ -65,6 +65,7 @@ class ProfiledProcess:
     has_served_calls: bool = False
     #: For a process without an ancestor: the frame of its next heartbeat. Empty until it is known to be a server.
     activity: str = ""
+    is_stopping: bool = False  #: its last heartbeat has reported a stop
     worker_death_ns: int | None = None  #: when one of its descendants last died
     timed_out_calls: list[RunningCall] | None = None  #: its calls when its master timed it out
     has_called_exec: bool = False

@@ -114,6 +114,7 @@ class ProcessMessage(NamedTuple):
     #: The name of the process's worker pool, and how many calls the process can run at once. None if that is unknown.
     pool: tuple[str, int] | None = None
     timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
+    is_stopping: bool = False  #: a signal has asked the server to stop
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

@@ -57,7 +57,7 @@ class Uploader:
         self._run = reporter.options if isinstance(reporter, RunReporter) else None
         self._slots = ProcessSlots()
         self._processes = ProcessTable(host, self._slots)
-        self._outbox = Outbox(self._processes, reporter)
+        self._outbox = Outbox(self._processes, reporter, self._run is not None and self._run.ends_container)
         self._owners: dict[int, int | None] = {}  #: start time by pid
         self._waiters: list[Callable[[], None]] = []  #: each lets an exiting process continue
         #: When this process ends, the kernel kills all others, including the uploader.
@@ -138,6 +138,8 @@ class Uploader:
             ]
         process.set_rollup(descriptors.get(protocol.ROLLUP))
         self._outbox.add(process, list(map(_without_hooks, message.profiles)))
+        if message.is_stopping and not process.is_stopping:
+            self._outbox.add_stop(process)
         if message.request is Request.EXIT and not known:  # it was stopped or never sampled, so it has no gauges
             self._processes.remove(process)
         elif message.request is Request.EXIT:

@@ -1,4 +1,4 @@
-"""Reports what only a server knows about its workers: their number, why one cannot start, and which one timed out.
+"""Reports what only a server knows: its number of workers, why one cannot start, which timed out, and that it stops.
 
 Servers with an event loop have no fixed number of workers, so they report none.
 """
@@ -6,6 +6,7 @@ Servers with an event loop have no fixed number of workers, so they report none.
 from __future__ import annotations
 
 import _signal  # type: ignore[import-not-found]
+import os
 import sys
 from collections.abc import Iterable
 from functools import partial
@@ -53,6 +54,8 @@ def _hook_gunicorn_master(profiler: ProcessProfiler, module: Any) -> None:
             profiler.report_timeout(pid)
 
     wrap(module.Arbiter, "kill_worker", before=on_kill)
+    for name in ("handle_term", "handle_int", "handle_quit"):
+        wrap(module.Arbiter, name, before=lambda: profiler.report_stopping(waits=False))
     _hook_fatal_error("setup", profiler, module.Arbiter)  # loads the application with --preload
 
 
@@ -79,6 +82,21 @@ def _hook_uvicorn_config(profiler: ProcessProfiler, module: Any) -> None:
     _hook_fatal_error("load", profiler, module.Config)
 
 
+def _hook_uvicorn_server(profiler: ProcessProfiler, module: Any) -> None:
+    def on_shutdown(_result: object, server: object) -> None:
+        # Since 0.29, uvicorn then raises the signal again. Only process 1 survives that.
+        if _signal.SIGTERM in getattr(server, "_captured_signals", ()) and os.getpid() != 1:
+            profiler.report_stopping(waits=True)
+
+    wrap(module.Server, "handle_exit", before=lambda: profiler.report_stopping(waits=False))
+    wrap(module.Server, "shutdown", after=on_shutdown)
+
+
+def _hook_uvicorn_supervisor(profiler: ProcessProfiler, module: Any) -> None:
+    for name in {"handle_term", "handle_int", "signal_handler"} & vars(module.Multiprocess).keys():
+        wrap(module.Multiprocess, name, before=lambda: profiler.report_stopping(waits=False))
+
+
 def _hook_uvicorn_lifespan(profiler: ProcessProfiler, module: Any) -> None:
     def on_message(_lifespan: object, message: Any) -> None:
         # Frameworks send this message while they handle the exception.
@@ -91,6 +109,13 @@ def _hook_uvicorn_lifespan(profiler: ProcessProfiler, module: Any) -> None:
 def _hook_celery_command(profiler: ProcessProfiler, module: Any) -> None:
     if is_server(sys.orig_argv):
         _hook_fatal_error("find_app", profiler, module)
+
+
+def _hook_celery_worker(profiler: ProcessProfiler, module: Any) -> None:
+    def on_signal(**_: object) -> None:
+        profiler.report_stopping(waits=False)
+
+    module.signals.worker_shutting_down.connect(on_signal, weak=False)
 
 
 def _report_celery_pool(profiler: ProcessProfiler, app: Any, workers: int) -> None:
@@ -152,6 +177,7 @@ def _hook_dramatiq(profiler: ProcessProfiler, module: Any) -> None:
 
 HOOKS = {
     "billiard.pool": _hook_billiard,
+    "celery.apps.worker": _hook_celery_worker,
     "celery.bin.celery": _hook_celery_command,
     "celery.concurrency.base": _hook_celery_pool,
     "celery.concurrency.prefork": _hook_celery_prefork,
@@ -167,5 +193,7 @@ HOOKS = {
     "rq.worker": _hook_rq,
     "uvicorn.config": _hook_uvicorn_config,
     "uvicorn.lifespan.on": _hook_uvicorn_lifespan,
+    "uvicorn.server": _hook_uvicorn_server,
+    "uvicorn.supervisors.multiprocess": _hook_uvicorn_supervisor,
     "waitress.task": _hook_waitress,
 }

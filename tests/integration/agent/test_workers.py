@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment
+from tests.integration.agent.test_endings import CONTAINER
 from tests.support.cluster.cluster import free_port, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -31,6 +34,9 @@ def app(environ, start_response):
     time.sleep(0.5)
     start_response("200 OK", [])
     return [str(time.monotonic() - began).encode()]
+if __name__ == "__main__":
+    from wsgiref.simple_server import make_server
+    make_server("127.0.0.1", int(sys.argv[1]), app).serve_forever()
 """
 LIFESPAN = """\
 async def app(scope, receive, send):
@@ -139,3 +145,106 @@ def test_the_uwsgi_program_reports_its_workers(receiver: ProfileReceiver, tmp_pa
         wait_for(lambda: receiver.total("wall", "app"), 60, "the request is sampled")
 
     assert deaths(receiver) == []
+
+
+ASGI = """
+import asyncio
+async def app(scope, receive, send):
+    if scope["type"] == "http":
+        await asyncio.sleep(200 * (scope["path"] == "/hang"))
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body"})
+"""
+#: Like tini: it forwards SIGTERM, and exits with its child.
+INIT = """
+import os, signal, sys
+child = os.spawnvp(os.P_NOWAIT, sys.argv[1], sys.argv[1:])
+signal.signal(signal.SIGTERM, lambda number, _: os.kill(child, number))
+os.waitpid(child, 0)
+os._exit(0)
+"""
+
+
+@contextmanager
+def contained(
+    receiver: ProfileReceiver, folder: Path, arguments: str, source: str, **variables: str
+) -> Iterator[tuple[subprocess.Popen, int]]:
+    """Yield a container and its port. It is killed at the end."""
+    (folder / "shop.py").write_text(source)
+    port = free_port()
+    command = [*CONTAINER, sys.executable, "-c", INIT, *receiver.phlare_run(), sys.executable]
+    variables = environment(PHLARE_AGENT_UPLOAD_SECONDS="1", **variables)
+    with subprocess.Popen([*command, *arguments.format(port=port).split()], cwd=folder, env=variables) as container:
+        try:
+            yield container, port
+        finally:
+            container.kill()
+
+
+def stop(container: subprocess.Popen) -> None:
+    os.kill(int(Path(f"/proc/{container.pid}/task/{container.pid}/children").read_text()), signal.SIGTERM)
+
+
+def send_request(port: int, path: str) -> socket.socket:
+    client = socket.socket()
+    wait_for(lambda: client.connect_ex(("127.0.0.1", port)) == 0, 120, "the server listens")
+    client.sendall(f"GET {path} HTTP/1.1\r\nHost: shop\r\n\r\n".encode())
+    return client
+
+
+def last_heartbeat(receiver: ProfileReceiver) -> str:
+    return max((sample.time_ns, sample.functions[0]) for sample in receiver.select("heartbeats") if sample.value)[1]
+
+
+def test_uvicorn_below_an_init_reports_its_stop_and_its_last_request(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    with contained(receiver, tmp_path, UVICORN, ASGI) as (container, port), send_request(port, "/") as client:
+        assert client.recv(12) == b"HTTP/1.1 200"
+        stop(container)
+        container.wait(60)
+
+    assert (last_heartbeat(receiver), receiver.total("calls", __name__="calls")) == ("stopped", 1)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "source"),
+    [
+        (UVICORN, ASGI),
+        (f"{UVICORN} --workers 2", ASGI),
+        (GUNICORN, SHOP),
+        (f"{CELERY} -c 1", TASKS.replace("=4", "=99")),
+    ],
+    ids=["uvicorn", "uvicorn's workers", "gunicorn", "celery"],
+)
+def test_a_stop_is_reported_while_calls_still_drain(
+    receiver: ProfileReceiver, tmp_path: Path, arguments: str, source: str
+) -> None:
+    with (
+        contained(receiver, tmp_path, arguments, source, C_FORCE_ROOT="1") as (container, port),
+        send_request(port, "/hang") if "{port}" in arguments else nullcontext(),
+    ):
+        wait_for(lambda: receiver.total("samples", __name__="running_calls"), 120, "the call runs")
+        stop(container)
+        wait_for(lambda: receiver.total("heartbeats", "stopped"), 25, "the stop arrives")
+        assert container.poll() is None
+
+    assert last_heartbeat(receiver) == "stopped"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "variables", "is_transient"),
+    [
+        (GUNICORN, {}, False),
+        (GUNICORN, {"K_SERVICE": "shop"}, True),
+        ("-m shop {port}", {}, True),
+    ],
+    ids=["ordinary", "Cloud Run", "no handler of SIGTERM"],
+)
+def test_a_server_says_if_its_silence_would_prove_nothing(
+    receiver: ProfileReceiver, tmp_path: Path, arguments: str, variables: dict[str, str], is_transient: bool
+) -> None:
+    with contained(receiver, tmp_path, arguments, SHOP, **variables) as (_, port), send_request(port, "/"):
+        wait_for(lambda: receiver.total("calls", __name__="calls"), 120, "the request arrives")
+        sent = receiver.total("heartbeats")
+        wait_for(lambda: receiver.total("heartbeats") > sent, 60, "another heartbeat arrives")
+
+    assert (last_heartbeat(receiver) == "transient") == is_transient

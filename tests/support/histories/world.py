@@ -192,7 +192,7 @@ class _ServiceStep:
     def finish(self) -> None:
         state = self.state
         if state.is_running or state.death:
-            frame = "on demand" if state.is_on_demand else "serving" if self.has_served else "idle"
+            frame = "transient" if state.is_on_demand else "serving" if self.has_served else "idle"
             self.send(process_state.HEARTBEATS, (), (added(frame),), 1)
             self.send(call_types.CPU_TIME, (), (SERVER,), 1e8)
             used_mib = 80 + state.leaked_mib + self.random.normal()

@@ -24,8 +24,11 @@ def traffic(request: pytest.FixtureRequest) -> tuple[Counts, Counts, Counts]:
     return sent, received, unrelated
 
 
-@pytest.mark.parametrize(("destination", "header"), [(NAME, "Stock:8000"), (NAME, "stock"), ("[::1]:443", "[::1]")])
-def test_equal_counts_link_also_if_a_proxy_drops_the_port(traffic, destination: str, header: str) -> None:
+@pytest.mark.parametrize(
+    ("destination", "header"),
+    [(NAME, "Stock:8000"), (NAME, "stock"), ("[::1]:443", "[::1]"), ("a.b.:81", "a.b:81"), ("a.b.:81", "a.b.:81")],
+)
+def test_equal_counts_link_also_without_the_port_or_the_final_dot(traffic, destination: str, header: str) -> None:
     sent, received, _ = traffic
     assert matches({destination: sent}, ("inventory", header, received)) == {destination: "inventory"}
 
