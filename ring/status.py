@@ -15,6 +15,17 @@ from ring.core.states import READ, REPORTING, UNHEALTHY, WRITE, InstanceState
 from ring.core.tenant_shards import write_shard
 from ring.core.tokens import RING_SIZE
 
+#: Shown as the state of an :class:`AbsentMember`.
+ABSENT = "ABSENT"
+
+
+@dataclass(frozen=True, slots=True)
+class AbsentMember:
+    """An ingester that may have data to upload, but has no ring entry, for example because Redis was emptied."""
+
+    id: str
+    zone: str
+
 
 @dataclass(frozen=True, slots=True)
 class InstanceStatus:
@@ -56,6 +67,11 @@ class RingStatus:
     notices: tuple[str, ...]  #: informational messages, such as instances that are joining
     revision: int = -1
     stale_seconds: float = 0.0  #: how long the store could not be read
+    absent: tuple[AbsentMember, ...] = ()
+
+    @property
+    def member_count(self) -> int:
+        return len(self.instances) + len(self.absent)
 
     @property
     def healthy_count(self) -> int:
@@ -108,6 +124,7 @@ def ring_status(
         by_state[row.shown_state] += 1
     unhealthy = {row.id for row in rows if not row.healthy}
     findings = placement_findings(snapshot.rules, [row.zone for row in rows]) if rows else []
+    absent = sorted(roster.absent(snapshot.ring).items())
     return RingStatus(
         name=name,
         replication_factor=snapshot.rules.replication_factor,
@@ -123,6 +140,7 @@ def ring_status(
         notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Severity.NOTICE)),
         revision=revision,
         stale_seconds=stale_seconds,
+        absent=tuple(AbsentMember(*member) for member in absent if member[0] not in snapshot.ring.instances),
     )
 
 

@@ -34,11 +34,12 @@ MAIN_PAGES = {
     "alerts": (),
     "explore": ("diff", "upload"),
     "graph": (),
+    "ring": (),
 }
 #: The groups of the Settings menu.
 MENU_GROUPS = (
     ("Sending profiles", ("start", "tokens", "inbox", "limits", "docs")),
-    ("Server", ("status", "ring", "admin")),
+    ("Server", ("status", "admin")),
 )
 #: Pages that only staff users see while access control is on.
 STAFF_PAGES = frozenset({"ring", "status", "admin"})
@@ -51,7 +52,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
     user: Any = getattr(request, "user", None)
     may_see_all = not settings.ACCESS_ENABLED or (user is not None and user.is_staff)
     return {
-        "navigation": [(*shown[name], children) for name, children in MAIN_PAGES.items()],
+        "navigation": [(*shown[name], children) for name, children in MAIN_PAGES.items() if name in shown],
         "menu": [(title, pages) for title, pages in groups if pages],
         "health_page": "status" if may_see_all else "ready",
         "base_path": settings.BASE_PATH,

@@ -19,6 +19,7 @@ const HISTORY_LINES = 50;
 const AUDIT_LINES = 500;
 const DEFAULTS = { view: 'cards', group: '', tokens: '', shard: '', series: '' };
 
+let linkedId = location.hash.slice(1); // the admin links to the card of an ingester
 const queues = new QueueHistory();
 const donut = new Donut($('donut'), (text) => setText($('pointed'), text));
 const state = new PageState(DEFAULTS, () => { lookup.restore(); layOut(); });
@@ -39,8 +40,18 @@ function scene() {
   };
 }
 
+/** Add the ingesters without a ring entry, which queries may need. They come last, because tokens refer to positions. */
+function withAbsent({ instances, absent = [], zones, ...rest }) {
+  const unknown = { shown_state: 'ABSENT', isAbsent: true, tokens: 0, ownership: 0, queue_depth: null, oldest_message_seconds: null, status: {} };
+  return {
+    ...rest,
+    instances: [...instances, ...absent.map((one) => ({ ...one, ...unknown }))],
+    zones: [...new Set([...zones, ...absent.map((one) => one.zone)])].sort(),
+  };
+}
+
 async function take(response, signal) {
-  ring = response;
+  ring = withAbsent(response);
   showHealth(ring.verdict);
   if (!ring.stale_seconds) queues.note(ring.instances);
   show();
@@ -123,6 +134,10 @@ function layOut() {
   const now = scene();
   for (const one of ring.instances) parts.get(one.id).update(one, now);
   for (const [zone, node] of zoneCounts()) setText(node, zone);
+  const linked = parts.get(linkedId)?.node;
+  linked?.scrollIntoView({ block: 'center' });
+  linked?.querySelector('button:enabled:not([hidden])')?.focus();
+  linkedId = '';
 }
 
 function groupsOf(group) {

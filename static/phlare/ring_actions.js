@@ -18,7 +18,7 @@ export class ActionBar {
   update(one) {
     this.one = one;
     if (!this.node) return;
-    const flags = { healthy: one.healthy, readOnly: one.read_only, prepared: one.status.shutdown_prepared };
+    const flags = { healthy: one.healthy, absent: one.isAbsent, readOnly: one.read_only, prepared: one.status.shutdown_prepared };
     const holds = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
     const focused = document.activeElement;
     for (const button of this.node.children) {

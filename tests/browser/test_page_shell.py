@@ -29,9 +29,9 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
         return found
 
     expect(page.locator("#health")).to_have_text("Healthy")
-    assert names(7) == ["phlareweb", "Healthy", "Services", "Alerts", "Explore", "Metrics", "Settings"]
+    assert names(8) == ["phlareweb", "Healthy", "Services", "Alerts", "Explore", "Metrics", "Ring", "Settings"]
     page.keyboard.press("Enter")
-    assert names(8) == ["Get started", "Tokens", "Inbox", "Limits", "API", "Status", "Ring", "Admin"]
+    assert names(7) == ["Get started", "Tokens", "Inbox", "Limits", "API", "Status", "Admin"]
     page.keyboard.press("Escape")
     expect(page.locator("#menu summary")).to_be_focused()
     expect(page.get_by_role("link", name="Limits")).to_be_hidden()

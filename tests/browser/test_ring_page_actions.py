@@ -11,10 +11,14 @@ import urllib.parse
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+from ring.core.replication import Replication
+from ring.core.roster import Roster, RosterMember
 from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser import controls
+from tests.support.browser.ring_documents import ring_document, show_ring
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
+from tests.support.ring.rings import instance, snapshot
 
 CREATE_USER = (
     "from django.contrib.auth.models import User; User.objects.create_user('ada', password='right', is_staff=True)"
@@ -175,6 +179,19 @@ def test_a_suspended_ingester_goes_stale_builds_a_queue_and_is_forgotten_by_name
         expect(page.locator("#history tbody tr").first).to_contain_text("ACTIVE → absent", timeout=LONG_MS)
         expect(page.get_by_role("alert")).to_contain_text(re.compile(r"\b2\b"), timeout=LONG_MS)
     expect(two.get_by_role("heading")).to_have_text("ingester-2ACTIVE", timeout=LONG_MS)
+
+
+def test_an_ingester_without_a_ring_entry_is_counted_and_can_be_forgotten(open_page: OpenPage) -> None:
+    page = signed_in(open_page())
+    lost = RosterMember("process", zone="c", replications=frozenset({Replication(3, True)}))
+    ring = snapshot([instance("a0", [1], zone="a"), instance("b0", [2**31], zone="b")])
+    show_ring(page, ring_document(ring, roster=Roster("id", 1, {"c0": lost})))
+    page.goto("/ring?group=zone#c0")
+    expect(card(page, "c0").get_by_role("heading")).to_have_text("c0ABSENT")
+    expect(page.locator("#healthy")).to_have_text("2 / 3")
+    expect(card(page, "c0").locator("button:enabled:visible")).to_have_text([re.compile("Forget")])
+    expect(card(page, "c0").get_by_role("button", name="Forget")).to_be_focused()
+    picture(page, "ring-absent")
 
 
 def test_an_ingester_that_was_shut_down_can_be_restarted(open_page: OpenPage) -> None:

@@ -73,6 +73,13 @@ class UnregisterQuery(serializers.Serializer):
     value = serializers.BooleanField(help_text="Whether the ingester leaves the ring when it stops.")
 
 
+class AbsentMemberResponse(serializers.Serializer):
+    """An ingester that may have data to upload, but has not rejoined the ring since Redis lost its entry."""
+
+    id = serializers.CharField()
+    zone = serializers.CharField(allow_blank=True)
+
+
 class InstanceResponse(serializers.Serializer):
     """One instance of the ring."""
 
@@ -156,6 +163,7 @@ class RingResponse(serializers.Serializer):
     )
     readable = serializers.BooleanField(help_text="Whether queries can currently read every acknowledged profile.")
     instances = InstanceResponse(many=True)
+    absent = AbsentMemberResponse(many=True)
     shut_down = serializers.ListField(
         child=serializers.CharField(),
         help_text="Ingesters that have left the ring and can be restarted.",

@@ -27,8 +27,9 @@ from ingest.ui.admin.time_fields import local_time, local_time_ns
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.processes import get_ring_view
+from ring.status import ABSENT
 
-#: Maximum rows per table. Each table links to the full list.
+#: Maximum rows per table, except for ingesters. Each table links to the full list.
 MAX_ROWS = 10
 
 
@@ -61,16 +62,20 @@ def overview(request: HttpRequest) -> dict[str, Any]:
 def _ring() -> dict[str, Any]:
     view, verdict = get_ring_view(), get_health_watch().verdict
     status, cards = view.status(), view.instances()
+    absent = [
+        {"id": one.id, "zone": one.zone, "state": ABSENT, "heartbeat": "unknown", "share": "none", "waiting": "unknown"}
+        for one in status.absent
+    ]
     return {
         "is_healthy": not verdict.causes,
         "active": status.by_state.get("ACTIVE", 0),
-        "of": len(status.instances),
-        "zones": len(status.zones),
+        "of": status.member_count,
+        "zones": len({*status.zones, *(one.zone for one in status.absent)}),
         "replication_factor": status.replication_factor,
         "problems": verdict.problems,
         "stale": format_duration(round(status.stale_seconds)) if status.stale_seconds else "",
-        "unnamed": max(0, len(cards) - MAX_ROWS),
-        "instances": [
+        "instances": absent
+        + [
             {
                 "id": card.member.id,
                 "zone": card.member.zone,
@@ -79,7 +84,7 @@ def _ring() -> dict[str, Any]:
                 "share": f"{card.member.ownership:.1%}",
                 "waiting": "unknown" if card.queue_depth is None else card.queue_depth,
             }
-            for card in cards[:MAX_ROWS]
+            for card in sorted(cards, key=lambda card: card.member.shown_state == "ACTIVE")
         ],
     }
 

@@ -8,6 +8,8 @@ from ingest.api.metrics import discarded_profiles, observe_discarded
 from ingest.inbox.types import HourCount, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.wiring import processes
+from ring.core.replication import UNREPLICATED
+from ring.core.roster import Roster, RosterMember
 from tests.django.admin.conftest import Admin, make_block, staff_with
 from tests.django.ui.test_pages import FixedRingView, ring_of
 from tests.support.site.health import FixedHealth
@@ -39,6 +41,16 @@ def test_the_overview_sums_the_catalogue_and_the_tokens(site: Admin) -> None:
     assert text.index("theirs 1 MiB") < text.index("ours 2 KiB")
     assert 'href="/admin/ingest/tenant/add/?name=theirs"' in page
     assert f'href="/admin/ingest/tenant/{site.tenant.pk}/change/"' in page
+
+
+def test_the_overview_lists_every_ingester_that_a_query_may_need(site: Admin) -> None:
+    names = [f"ingester-{number}" for number in range(12)]
+    roster = Roster("id", 1, {"lost": RosterMember("process", zone="zone-b", replications=frozenset({UNREPLICATED}))})
+    with processes.override(ring_view=FixedRingView(ring_of(*names), roster=roster)):
+        page = site.text("/admin/")
+    assert numbers(page, "ring")[:2] == ["12", "13"]
+    assert "lost ABSENT zone-b" in words(page)
+    assert all(f'href="/ring#{name}"' in page for name in ("lost", *names))
 
 
 def test_the_overview_shows_the_ring_status_and_its_problems(site: Admin) -> None:

@@ -16,6 +16,7 @@ from ingest.wiring import processes
 from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
+from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import InstanceState
 from ring.status import InstanceStatus, RingStatus, ring_status
 
@@ -47,9 +48,10 @@ class FixedRingView:
 
     snapshot: Snapshot
     silent: frozenset[str] = frozenset()
+    roster: Roster = NO_ROSTER
 
     def status(self, rejecting: Collection[str] = ()) -> RingStatus:
-        return ring_status(self.snapshot, 1_000_000, rejecting=rejecting)
+        return ring_status(self.snapshot, 1_000_000, rejecting=rejecting, roster=self.roster)
 
     def stale_seconds(self) -> float:
         return 0.0

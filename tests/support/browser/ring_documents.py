@@ -12,6 +12,7 @@ from ingest.operations.facts import HealthFacts, Service
 from ingest.operations.health_status import judge
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from ring.status import ring_status
 from tests.support.ring.rings import NOW_MS
 
@@ -30,12 +31,15 @@ SERVING = {
 
 
 def ring_document(
-    snapshot: Snapshot, stale_seconds: float = 0.0, said: Mapping[str, Mapping[str, Any]] | None = None
+    snapshot: Snapshot,
+    stale_seconds: float = 0.0,
+    said: Mapping[str, Mapping[str, Any]] | None = None,
+    roster: Roster = NO_ROSTER,
 ) -> dict[str, Any]:
     """Return the ring response with tokens. ``said`` holds the status that individual ingesters report."""
-    document = ring_status(snapshot, NOW_MS, "ingesters", 7, stale_seconds).as_json()
+    document = ring_status(snapshot, NOW_MS, "ingesters", 7, stale_seconds, roster=roster).as_json()
     missing = {Service.REDIS: NOW_MS - round(1000 * stale_seconds)} if stale_seconds else {}
-    verdict = judge(HealthFacts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing))
+    verdict = judge(HealthFacts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing, roster=roster))
     document |= {"verdict": verdict.as_json(), "problems": verdict.problems}
     tokens = {one.id: list(one.tokens) for one in snapshot.instances}
     for number, row in enumerate(document["instances"]):
