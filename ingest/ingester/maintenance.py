@@ -25,11 +25,13 @@ from ingest.ingester.store import IngesterStore
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import Meta, UploadStats, ship_block
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import BucketError, StorageError
 
 log = structlog.get_logger(__name__)
 
 FIRST_RETRY_SECONDS = 1.0
+#: A cycle stops uploading after transient errors for this many tenants, because each may have waited for a timeout.
+MAX_TRANSIENT_FAILURES = 4
 
 
 class BlockRegister(Protocol):
@@ -82,6 +84,10 @@ class Maintenance:
         self._round_lock = threading.Lock()
         self.last_upload_seconds: float | None = None
         self.is_upload_failing = False
+        #: The tenants whose last upload failed, the least recently tried first.
+        self.failing_tenants: tuple[str, ...] = ()
+        #: Whether the uploads of these tenants were the only failure of the last cycle.
+        self.is_failure_confined = False
         self.last_error = ""
         self._thread = threading.Thread(target=self._run, name="maintenance", daemon=True)
 
@@ -119,6 +125,7 @@ class Maintenance:
         with self._round_lock:
             failures = [failure for step in self._steps(flush) if (failure := _failure_of(step))]
             self.last_error = failures[0] if failures else ""
+            self.is_failure_confined &= len(failures) == 1
             if failures:
                 log.warning("maintenance_failed", errors=failures)
             return not failures
@@ -164,26 +171,44 @@ class Maintenance:
             log.warning("blocks_evicted_early", blocks=evicted, reason="the disk is nearly full")
 
     def _ship(self) -> None:
+        """Upload the waiting blocks. Failing tenants come last and take turns, so that they hold up no other."""
+        groups: dict[str | None, list[Block]] = {tenant: [] for tenant in (None, *self.failing_tenants)}
+        for block in self._store.blocks.to_upload():
+            groups.get(block.tenant, groups[None]).append(block)
+        errors: dict[str, Exception] = {}
+        self.is_failure_confined = False
         try:
-            for batch in batches(self._store.blocks.to_upload(), lambda block: block.size_bytes):
-                self._ship_batch(batch)
+            for blocks in groups.values():
+                for batch in batches(blocks, lambda block: block.size_bytes):
+                    self._ship_batch(batch, errors)
+            if errors:
+                self.is_failure_confined = True
+                raise next(iter(errors.values()))
         except (StorageError, OSError):
             self.is_upload_failing = True
             raise
+        finally:
+            untried = {block.tenant for block in self._store.blocks.to_upload()} - errors.keys()
+            self.failing_tenants = (*(tenant for tenant in self.failing_tenants if tenant in untried), *errors)
         self.is_upload_failing = False
 
-    def _ship_batch(self, batch: Sequence[Block]) -> None:
-        """Upload a batch of blocks.
-
-        Each successfully uploaded block is added to the catalogue, even if other uploads fail.
-        """
+    def _ship_batch(self, batch: Sequence[Block], errors: dict[str, Exception]) -> None:
+        """Upload a batch of blocks, and add them to the catalogue. Skips the tenants in ``errors``, and adds to it."""
         visible: list[tuple[Meta, str]] = []
         arrived: list[tuple[Block, UploadStats]] = []
 
         def upload(block: Block) -> None:
+            if block.tenant in errors:
+                return
             prefix = block.meta.folder
-            shipped = ship_block(block.directory, self._bucket, prefix, lambda meta: visible.append((meta, prefix)))
-            arrived.append((block, shipped))
+            try:
+                stats = ship_block(block.directory, self._bucket, prefix, lambda meta: visible.append((meta, prefix)))
+            except (StorageError, OSError) as error:
+                errors[block.tenant] = error
+                if sum(map(_is_transient, list(errors.values()))) >= MAX_TRANSIENT_FAILURES:
+                    raise
+            else:
+                arrived.append((block, stats))
 
         try:
             self._each(upload, batch)
@@ -243,6 +268,10 @@ class Maintenance:
         if not self._failures:
             return self._config.interval_seconds
         return float(min(FIRST_RETRY_SECONDS * 2 ** min(self._failures - 1, 20), self._config.retry_max_seconds))
+
+
+def _is_transient(error: Exception) -> bool:
+    return isinstance(error, BucketError) and error.transient
 
 
 def _failure_of(step: Callable[[], None]) -> str:

@@ -21,6 +21,15 @@ class ReplicaFiles:
         self._roster_path = ingester_directory / "wal" / "roster.json"
         self._commits_path = ingester_directory / "wal" / "commits"
 
+    def has_wal(self) -> bool:
+        return self._roster_path.parent.is_dir()
+
+    def has_left(self) -> bool:
+        """Return whether the last process left the roster, which it does only with everything uploaded."""
+        with suppress(OSError):
+            return self._roster_path.read_bytes() == encode_roster(NO_ROSTER)
+        return False
+
     def load(self) -> tuple[Roster, int]:
         roster, commits = NO_ROSTER, 0
         with suppress(OSError):

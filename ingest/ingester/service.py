@@ -87,6 +87,7 @@ class IngesterStatus:
     why_not_ready: str = ""  #: empty when it is ready
     queue_problem: str = ""  #: why it cannot read the queue on its own Redis; empty while it can
     shutdown_prepared: bool = False  #: whether the next stop uploads everything and unregisters
+    failing_tenants: tuple[str, ...] = ()  #: whose last upload failed
 
     def as_dict(self) -> dict[str, object]:
         return asdict(self)
@@ -254,6 +255,7 @@ class Ingester:
             phase=self.phase.value,
             last_upload_seconds=self.maintenance.last_upload_seconds,
             is_upload_failing=self.maintenance.is_upload_failing,
+            failing_tenants=self.maintenance.failing_tenants,
             stored_profiles=stored,
             stored_profiles_per_second=self._rate.note(stored, time.monotonic()),
             last_error=self.maintenance.last_error,

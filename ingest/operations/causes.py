@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ingest.operations.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
+from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.units import counted
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
@@ -182,7 +183,8 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         yield HealthCause(
             "quarantined-blocks",
             f"Compaction has quarantined {counted(len(storage.quarantined), 'block')}, to which retention rules and "
-            f"deletions are not applied: {_named(storage.quarantined)}.",
+            f"deletions are not applied: {_named(storage.quarantined)}."
+            + _tenants_affected(storage.quarantined_tenants),
             'Run "phlareweb compaction status" for the reason, and "phlareweb compaction retry" after the repair.',
         )
     if storage.overdue:
@@ -192,9 +194,10 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
             'See "phlareweb compaction status", PHLARE_COMPACTION_ENABLED and docs/how-to/retention.md.',
         )
     if failing := tuple(sorted(name for name, report in facts.reports.items() if report.upload_problem)):
+        tenants = _tenants_affected(tenant for name in failing for tenant in facts.reports[name].failing_tenants)
         yield HealthCause(
             "uploads",
-            f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.",
+            f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.{tenants}",
             f'See /status for the error; after the repair, "phlareweb ring flush {failing[0]} --wait" retries at once.',
             failing,
         )
@@ -204,7 +207,8 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
     """Return a HealthCause that describes one or more damaged blocks."""
     return HealthCause(
         "damaged-blocks",
-        f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
+        f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}."
+        + _tenants_affected(block.tenant for block in damaged),
         'Restore the blocks\' folders from a backup, or exclude a block with "phlareweb catalogue set-aside BLOCK".',
     )
 
@@ -236,6 +240,14 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
                 f"Pushes fail if Redis {name} is lost, because it hosts the queues of {_named(sorted(domains))}.",
                 "Give each zone its own Redis; see docs/explanation/scale.md.",
             )
+
+
+def _tenants_affected(tenants: Iterable[str]) -> str:
+    """Return a sentence to append to a cause, or nothing if there is only the default tenant."""
+    names = sorted(set(tenants))
+    if names in ([], [DEFAULT_TENANT]):
+        return ""
+    return f" This affects the tenant{'s' if names[1:] else ''} {_named(names)}."
 
 
 def _named(names: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from ingest.operations.identity import Mismatch
+from ingest.storage.files.fs import unescape_component
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
 from ring.core.roster import NO_ROSTER, Roster
@@ -33,6 +34,7 @@ class IngesterReport:
     is_behind: bool = False  #: its queue is so long that distributors do not wait for its acks
     queue_problem: str = ""  #: why it cannot read its queue on its own Redis
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
+    failing_tenants: tuple[str, ...] = ()  #: whose uploads fail
 
 
 EMPTY_REPORT = IngesterReport()
@@ -73,6 +75,11 @@ class DamagedBlock:
     is_only_copy: bool = True  #: false if other ingesters have uploaded replicas of its profiles
 
     @property
+    def tenant(self) -> str:
+        folder = self.folder.partition("/")[0]
+        return unescape_component(folder) or folder
+
+    @property
     def ulid(self) -> str:
         """The id of the block."""
         return self.folder.rpartition("/")[2]
@@ -89,6 +96,7 @@ class StorageFacts:
     damaged: tuple[DamagedBlock, ...] = ()
     quarantined: tuple[str, ...] = ()  #: ULIDs of the other blocks that compaction has failed on
     overdue: tuple[str, ...] = ()  #: the reasons why data that should have expired is still stored
+    quarantined_tenants: tuple[str, ...] = ()
 
     @property
     def fails_queries(self) -> bool:

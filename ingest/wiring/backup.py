@@ -75,24 +75,25 @@ def mark_copy_as_older() -> None:
         identity_records.advance_sequence(bucket)
 
 
-def flush(actor: Actor) -> None:
-    """Upload all acknowledged pushes to the bucket. Raises BackupError, StorageError and OSError."""
-    if is_running():
-        flush_running(actor)
-    else:
-        _flush_stopped()
+def flush(actor: Actor) -> Collection[str]:
+    """Upload all acknowledged pushes to the bucket. Raises BackupError, StorageError and OSError.
+
+    With multi-tenancy, returns the tenants whose blocks the bucket rejects, so that the others still get a backup.
+    """
+    return flush_running(actor) if is_running() else _flush_stopped()
 
 
-def flush_running(actor: Actor) -> None:
+def flush_running(actor: Actor) -> Collection[str]:
     """Flush the running ingesters. Raises BackupError if too many of the flushes fail."""
     try:
         flushed = flush_all(actor, wait=True)
     except NotReadyError as error:
         raise BackupError(f"The ingesters cannot be reached to upload their data: {error}") from error
-    if not flushed.is_complete:
+    if not flushed.is_complete and not (flushed.failing_tenants and settings.INGEST.multitenancy_enabled):
         failed = [result.message for result in flushed.results if not result.is_good]
         why = " ".join(failed) or "Too many ingesters are unhealthy: see `phlareweb ring status`."
         raise BackupError(f"Not everything is uploaded, so the backup would be incomplete. {why}")
+    return flushed.failing_tenants
 
 
 def is_running() -> bool:
@@ -108,7 +109,7 @@ def is_running() -> bool:
     return ring is not None and bool(ring[0].healthy(REPORTING, ring[1]).any())
 
 
-def _flush_stopped() -> None:
+def _flush_stopped() -> Collection[str]:
     """Replay and upload the data that stopped ingesters left in the data directory, as they would do on startup."""
     directories = {
         unescape_component(lock.parent.name) or lock.parent.name: lock.parent
@@ -124,15 +125,19 @@ def _flush_stopped() -> None:
         raise BackupError(
             f"{', '.join(elsewhere)} stopped without leaving the ring and may have data to upload. Start them."
         )
+    failing_tenants: set[str] = set()
     for instance, directory in sorted(directories.items()):
         ingester = processes.build_ingester(instance, directory)
         ingester.lock()
         try:
             ingester.open()
-            if not ingester.flush():
-                raise BackupError(f"The data of {instance} cannot be uploaded: {ingester.maintenance.last_error}")
+            maintenance = ingester.maintenance
+            if not ingester.flush() and not (maintenance.is_failure_confined and settings.INGEST.multitenancy_enabled):
+                raise BackupError(f"The data of {instance} cannot be uploaded: {maintenance.last_error}")
+            failing_tenants.update(maintenance.failing_tenants)
         finally:
             ingester.close()
+    return failing_tenants
 
 
 def _checked_identity() -> DatabaseIdentity:

@@ -55,7 +55,7 @@ class StorageMaintenance:
             if self.is_consistent and not self._has_recorded_variables:
                 update_database_identity(worker_variables=installation.shared_variables())
                 self._has_recorded_variables = True
-            return not pairing.is_own_bucket or self._damage.recheck()
+            return not pairing.is_own_bucket or self._recheck_blocks()
         except redis.RedisError as error:
             log.debug("damaged_blocks_not_checked", error=str(error))
         except (StorageError, DatabaseError) as error:
@@ -64,6 +64,13 @@ class StorageMaintenance:
         finally:
             release_connection()
         return False
+
+    def _recheck_blocks(self) -> bool:
+        try:
+            return self._damage.recheck()
+        except BucketError as error:  # one tenant's block must not stop compaction and retention for all
+            log.warning("damaged_blocks_not_checked", error=str(error))
+            return False
 
     def prepare_retention(self) -> bool:
         """Return whether retention may run now. If so, first mark existing copies of the database as outdated."""

@@ -133,7 +133,7 @@ def _storage_period_seconds(last: StorageFacts) -> float:
     The delay is short while the storage has a problem. For a healthy S3 bucket it is long, because S3 requests cost
     money.
     """
-    if replace(last, quarantined=(), overdue=()) != StorageFacts():  # these two may last for days
+    if replace(last, quarantined=(), quarantined_tenants=(), overdue=()) != StorageFacts():  # these may last for days
         return PERIOD_SECONDS / 2
     return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET else PERIOD_SECONDS
 

@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
+from typing import cast
 
 import redis
 from django.conf import settings
@@ -28,6 +30,7 @@ from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.ingester.ingester_lock import LOCK_FILE
 from ingest.ingester.replica_files import ReplicaFiles
+from ingest.ingester.service import Ingester
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.operations.actions import RingActions
 from ingest.operations.types import ActionResult, Actor, Timeouts
@@ -77,6 +80,7 @@ class FlushResult:
 
     results: tuple[ActionResult, ...]
     is_complete: bool  #: whether all previously acknowledged data was uploaded by at least one replica
+    failing_tenants: tuple[str, ...] = ()  #: set if that holds for all tenants but these
 
 
 def flush_all(actor: Actor, wait: bool) -> FlushResult:
@@ -92,8 +96,13 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     instances = [one.id for one in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
         results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
-    failed = [instance for instance, result in zip(instances, results, strict=True) if not result.is_good]
-    return FlushResult(results, wait and read_extent(snapshot, now_ms, failed, roster) is Coverage.ALL)
+    failed = {name: result for name, result in zip(instances, results, strict=True) if not result.is_good}
+    if read_extent(snapshot, now_ms, failed, roster) is Coverage.ALL:
+        return FlushResult(results, wait)
+    tenants = {name: cast("list[str]", result.details.get("failing_tenants", [])) for name, result in failed.items()}
+    if read_extent(snapshot, now_ms, [name for name in failed if not tenants[name]], roster) is Coverage.ALL:
+        return FlushResult(results, False, tuple(sorted(set().union(*tenants.values()))))
+    return FlushResult(results, False)
 
 
 def ring_history(limit: int) -> list[HistoryEntry]:
@@ -135,17 +144,20 @@ def _drain_pushes() -> None:
 
 
 def _replica_runner() -> ReplicaRunner:
-    return once("replica_runner", lambda: ReplicaRunner(get_ingester(), _new_replica, _commits_on_own_redis))
+    def build() -> ReplicaRunner:
+        ingester = get_ingester()
+        return ReplicaRunner(ingester, partial(new_replica, ingester, ingester_directory()), _commits_on_own_redis)
+
+    return once("replica_runner", build)
 
 
-def _new_replica() -> Replica:
-    config, directory = settings.INGEST, ingester_directory()
+def new_replica(ingester: Ingester, directory: Path) -> Replica:
+    """Return the replica of an ingester that has locked its directory."""
+    config = settings.INGEST
     store = RedisRingStore(get_redis(), settings.RING.name)
-    lease = NameLease(store, config.instance_id, LeaseHolder.of_this_process(directory / LOCK_FILE), time.monotonic)
+    lease = NameLease(store, ingester.instance, LeaseHolder.of_this_process(directory / LOCK_FILE), time.monotonic)
     disk, archive = ReplicaFiles(directory), OrmRosterArchive(settings.RING.name)
-    return Replica(
-        store, settings.RING, lease, disk, archive, get_ingester(), config.push_deadline_seconds, time.monotonic
-    )
+    return Replica(store, settings.RING, lease, disk, archive, ingester, config.push_deadline_seconds, time.monotonic)
 
 
 def _commits_on_own_redis() -> int:

@@ -29,6 +29,7 @@ class Probe(StrEnum):
     """The kind of readiness check for a process."""
 
     RUNS = "runs"
+    STARTED = "started"  #: for a task that the other processes do not wait for
     REDIS = "redis"
     WEB = "web"
     FORKS = "forks"
@@ -61,6 +62,8 @@ class Options:
     profiles_itself: bool = False
     #: Whether tenants may have Alertmanagers.
     runs_alertmanagers: bool = False
+    #: Ingesters of an earlier start with more of them, which may have data to upload.
+    left_over: tuple[str, ...] = ()
 
     @property
     def is_zone_aware(self) -> bool:
@@ -115,7 +118,9 @@ def plan(options: Options) -> list[Process]:
         *([_task("static", "collect_static")] if options.must_collect else []),
         _web(options),
         *(_ingester(number, options) for number in range(options.ingesters)),
-        _worker(),
+        *([_retirement(options.left_over)] if options.left_over else []),
+        # Only a worker can read what the left-over ingesters upload.
+        _worker(_STAGE_STORE if options.left_over else _STAGE_PERIODIC),
         _beat(),
         *([_alertmanagers()] if options.runs_alertmanagers else []),
     ]
@@ -224,8 +229,13 @@ def _ingester(number: int, options: Options) -> Process:
     )
 
 
-def _worker() -> Process:
-    rules = Rules("worker", _STAGE_PERIODIC, _STOP_WORKER, is_reloaded=True, stop_timeout_seconds=WORKER_STOP_SECONDS)
+def _retirement(names: tuple[str, ...]) -> Process:
+    rules = Rules("retire", _STAGE_STORE, _STOP_INGESTERS, is_task=True)
+    return Process(rules, (sys.executable, "manage.py", "ring", "retire", *names), Probe.STARTED)
+
+
+def _worker(start_stage: int) -> Process:
+    rules = Rules("worker", start_stage, _STOP_WORKER, is_reloaded=True, stop_timeout_seconds=WORKER_STOP_SECONDS)
     command = _celery_worker("worker", "phlare.general,phlare.blocks", "-P", "threads", "-c", "2")
     return Process(rules, command, environment={"PHLARE_ROLE": "worker"})
 

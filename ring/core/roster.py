@@ -115,7 +115,8 @@ class Roster:
 
     def with_member(self, name: str, member: RosterMember) -> Roster:
         departed, former = dict(self.departed), self.record(name)
-        if former is not None and (departed.pop(name, None) or former.incarnation != member.incarnation):
+        departed.pop(name, None)
+        if former is not None and (name in self.departed or former.incarnation != member.incarnation):
             member = replace(member, predecessors=former.lineage[-MAX_PREDECESSORS:])
             member = replace(member, zone=former.zone, tokens_checksum=former.tokens_checksum, repair=former.repair)
         return replace(self, members={**self.members, name: member}, departed=departed)

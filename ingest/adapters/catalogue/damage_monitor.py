@@ -21,15 +21,15 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.storage.files.errors import AccessDeniedError, ObjectNotFoundError
 
 #: Average rate at which blocks that are still damaged are downloaded again, to bound the cost of a long outage.
 _RECHECK_BYTES_PER_SECOND: Final = 1 << 20
 
 
-def quarantined_blocks() -> set[str]:
-    """Return the visible blocks that compaction has given up on. Raises django.db.DatabaseError."""
-    return {row.ulid for sources in _quarantined_jobs().values() for row in readable_rows(sources)}
+def quarantined_blocks() -> dict[str, str]:
+    """Return the tenant of each visible block that compaction has given up on. Raises django.db.DatabaseError."""
+    return {row.ulid: row.tenant for sources in _quarantined_jobs().values() for row in readable_rows(sources)}
 
 
 def _quarantined_jobs() -> dict[int, list[str]]:
@@ -126,6 +126,6 @@ class DamageMonitor:
                 check_block(Block.open(copy))
         except ObjectNotFoundError as error:
             return f"{error.key} is not in the bucket", read_bytes
-        except BlockDamagedError as error:
+        except (BlockDamagedError, AccessDeniedError) as error:  # a policy may deny one tenant's folder
             return str(error), read_bytes
         return "", read_bytes

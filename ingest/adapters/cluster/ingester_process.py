@@ -223,8 +223,10 @@ class IngesterProcess:
         name = self._ingester.instance
         if self._ingester.flush():
             return ActionResult(ActionOutcome.DONE, f"{name} has uploaded all its data.")
-        why = self._ingester.maintenance.last_error
-        return ActionResult(ActionOutcome.FAILED, f"{name} could not upload everything and keeps retrying: {why}")
+        maintenance = self._ingester.maintenance
+        message = f"{name} could not upload everything and keeps retrying: {maintenance.last_error}"
+        details = {"failing_tenants": maintenance.failing_tenants} if maintenance.is_failure_confined else {}
+        return ActionResult(ActionOutcome.FAILED, message, details)
 
     def _prepared(self, outcome: ActionOutcome) -> ActionResult:
         is_set = self._marker.is_set

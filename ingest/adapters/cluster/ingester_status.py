@@ -49,6 +49,7 @@ def report_from_status(status: Mapping[str, Any], is_behind: bool = False) -> In
         is_behind=is_behind,
         queue_problem=str(status.get("queue_problem", "")),
         upload_problem=str(status.get("last_error") or "") if status.get("is_upload_failing") else "",
+        failing_tenants=tuple(status.get("failing_tenants", ())),
     )
 
 

@@ -67,10 +67,12 @@ def read_storage_facts(client: redis.Redis) -> StorageFacts:
             damaged, overdue = tuple(unreadable(client)), read_overdue(client)
         except redis.RedisError:
             damaged, overdue = (), ()
-        quarantined = quarantined_blocks().difference(block.ulid for block in damaged)
+        tenant_of = quarantined_blocks()
     finally:
         release_connection()
-    return StorageFacts(pairing.mismatch, pairing.is_behind, damaged, tuple(sorted(quarantined)), overdue)
+    quarantined = tuple(sorted(tenant_of.keys() - {block.ulid for block in damaged}))
+    tenants = tuple(tenant_of[ulid] for ulid in quarantined)
+    return StorageFacts(pairing.mismatch, pairing.is_behind, damaged, quarantined, overdue, tenants)
 
 
 def check_damaged_blocks(client: redis.Redis) -> str:

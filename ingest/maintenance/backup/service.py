@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -63,7 +63,8 @@ class BackupSource:
     database: SourceDatabase
     bucket: Bucket
     identity: DatabaseIdentity
-    flush: Callable[[], None]  #: uploads everything that was acknowledged, or raises BackupError
+    #: Uploads everything that was acknowledged, except for the tenants that it returns, or raises BackupError.
+    flush: Callable[[], Collection[str]]
     files: Mapping[str, bytes]  #: keys and settings, by file name
     version: str  #: of the server
 
@@ -83,6 +84,7 @@ class BackupResult:
 
     objects: ObjectIndex
     generation: Generation | None  #: None if ``objects`` has problems
+    failing_tenants: Collection[str] = ()  #: their recent data could not be uploaded, so the generation lacks it
 
 
 def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], progress: Progress) -> BackupResult:
@@ -99,7 +101,7 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
         if contents.manifest is None:
             manifest.write(folder)
         with _scratch(folder) as scratch:
-            source.flush()
+            failing_tenants = source.flush()
             profiles = source.database.stored_profiles()
             _check_not_emptied(folder, contents, profiles)
             earlier = [*contents.generations]
@@ -125,7 +127,7 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
             for expired in (one for one in earlier if one.number not in {kept.number for kept in retained}):
                 generations.remove(folder, expired, scratch)
             update.prune([one.objects for one in retained])
-    return BackupResult(objects, generation)
+    return BackupResult(objects, generation, failing_tenants)
 
 
 def _check_same_installation(folder: Path, contents: BackupContents, source: BackupSource) -> None:

@@ -67,4 +67,10 @@ class Command(BaseCommand):
         with suppress(StorageError, DatabaseError):  # the next retention run does this too
             mark_copy_as_older()
         blocks = counted(result.generation.manifest.blocks, "block")
+        if result.failing_tenants:
+            raise CommandError(
+                f"Generation {result.generation.number} in {folder} has {blocks}, but lacks the recent data of the "
+                f"tenants whose uploads fail: {printable(', '.join(sorted(result.failing_tenants)))}. It is complete "
+                "for all others. See /status for the error."
+            )
         self.stdout.write(f"The backup is complete: generation {result.generation.number} in {folder} has {blocks}.")

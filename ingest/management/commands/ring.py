@@ -30,7 +30,7 @@ from ring.config import RingConfig
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.redis_store import HISTORY_ENTRIES, RedisRingStore
-from ring.status import InstanceStatus, RingStatus, ring_status
+from ring.status import ABSENT, InstanceStatus, RingStatus, ring_status
 
 #: How long the command waits for Redis.
 _TIMEOUT_SECONDS = 5.0
@@ -100,13 +100,30 @@ class Command(BaseCommand):
         shutdown.add_argument("instance")
         restart = actions.add_parser("restart", help="bring back an ingester that was shut down")
         restart.add_argument("instance")
+        retire = actions.add_parser(
+            "retire", help="upload the data that stopped ingesters left in this data directory, then remove them"
+        )
+        retire.add_argument("instances", nargs="+", metavar="instance")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run the subcommand."""
         if options["action"] in ("status", "history", "ready", "can-stop"):
             self._inspect(options)
+        elif options["action"] == "retire":
+            self._retire(options["instances"])
         else:
             self._act(options)
+
+    def _retire(self, instances: list[str]) -> None:
+        from ingest.wiring.retirement import retire_all
+
+        retired = 0
+        for result in retire_all(instances):
+            self.stdout.write(result.message)
+            self.stdout.flush()
+            retired += result.is_good
+        if retired < len(instances):
+            sys.exit(1)
 
     def _inspect(self, options: dict[str, Any]) -> None:
         config: RingConfig = settings.RING
@@ -255,11 +272,12 @@ def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
 def _table(status: RingStatus) -> list[str]:
     """Format the ring as a summary line and a table of instances."""
     headline = (
-        f"Ring {status.name}: {status.healthy_count} of {len(status.instances)} instances healthy, "
+        f"Ring {status.name}: {status.healthy_count} of {status.member_count} instances healthy, "
         f"replication {status.replication_factor}, revision {status.revision}"
     )
     header = ("INSTANCE", "ZONE", "STATE", "HEARTBEAT", "TOKENS", "OWNS", "REGISTERED", "READ-ONLY", "ADDRESS")
     rows = [header, *(_cells(instance) for instance in status.instances)]
+    rows += [(one.id, one.zone or "-", ABSENT, *["-"] * (len(header) - 3)) for one in status.absent]
     widths = [max(len(row[column]) for row in rows) for column in range(len(header))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     return [headline, *lines]

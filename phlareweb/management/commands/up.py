@@ -13,7 +13,7 @@ import sys
 import time
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,8 +26,10 @@ from django.db.migrations.executor import MigrationExecutor
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storage_format import is_guard_enabled, is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.ingester.ingester_lock import UP_GUARD, check_directory, is_guarded, write_guard
+from ingest.ingester.replica_files import ReplicaFiles
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
@@ -50,6 +52,8 @@ from phlareweb.up.terminal import Terminal
 from phlareweb.web.static_files import is_collected
 from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.replication import RingRules
+from ring.core.roster import NO_ROSTER
+from ring.errors import RingStoreError
 
 MAX_INGESTERS = 64
 MAX_PORT = 65_535
@@ -214,10 +218,21 @@ def _options(arguments: dict[str, Any]) -> Options:
         can_fork=sys.platform == "linux" and not arguments["reload"],
         profiles_itself=arguments["profile_self"],
         runs_alertmanagers=bool(program),
+        left_over=_left_over_ingesters(ingesters),
         must_migrate=_must_migrate(),
         must_compile=_kernels_are_missing(),
         must_collect=not (settings.DEBUG or is_collected()),
     )
+
+
+def _left_over_ingesters(ingesters: int) -> tuple[str, ...]:
+    """Return the ingesters with higher numbers that have a folder here, and have not left the roster."""
+    names = (f"ingester-{number}" for number in range(ingesters, MAX_INGESTERS))
+    disks = {name: disk for name in names if (disk := ReplicaFiles(settings.DATA_DIR / "ingesters" / name)).has_wal()}
+    archived = NO_ROSTER
+    with suppress(RingStoreError):  # a restored database may have members that left later
+        archived = OrmRosterArchive(settings.RING.name).load() if disks else NO_ROSTER
+    return tuple(name for name, disk in disks.items() if not disk.has_left() or name in archived.members)
 
 
 def _placement_warnings(options: Options) -> list[str]:
@@ -380,6 +395,7 @@ def _supervisor(
         {**os.environ, **shared_environment(options)},
         {
             Probe.RUNS: lambda: True,
+            Probe.STARTED: lambda: True,
             Probe.FORKS: lambda: forks is not None and forks.is_loaded(),
             Probe.KERNELS: _has_first_kernels,
             Probe.REDIS: lambda: probes.redis_responds(redis_socket(options.data_dir)),

@@ -33,8 +33,8 @@ def test_quarantined_blocks_are_reported_while_queries_read_them(db: None, tmp_p
     OrmCatalogue().add(json.loads(block.meta.to_json()), "team-a")
     row = {"tenant": "team-a", "level": 2, "window_start_ns": 0, "size_bytes": 9, "turn_ms": 1}
     CompactionJob.objects.create(**row, sources=[block.part_id])
-    assert quarantined_blocks() == set()
+    assert quarantined_blocks() == {}
     CompactionJob.objects.update(state="set aside")
-    assert quarantined_blocks() == {block.part_id}
+    assert quarantined_blocks() == {block.part_id: block.tenant}
     BlockRecord.objects.update(state="marked")
-    assert quarantined_blocks() == set()
+    assert quarantined_blocks() == {}

@@ -11,11 +11,11 @@ import pytest
 from ingest.ingester.block_work import THREADS
 from ingest.ingester.committer import WriteMessage
 from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
-from ingest.ingester.maintenance import MaintenanceConfig
+from ingest.ingester.maintenance import MAX_TRANSIENT_FAILURES, MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.query_executor.messages import PartSelection, ReadOp, ReadRequest
 from ingest.storage.block.shipper import Meta
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import BucketError, StorageError
 from tests.support.cluster.cluster import wait_for
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.stores import TENANT, Ingesters, payload
@@ -38,13 +38,15 @@ class Scene:
     """An ingester with a fake catalogue that the test controls."""
 
     def __init__(self, directory: Path, leave_timeout_seconds: float = 60) -> None:
+        self.denied: set[str] = set()
+        self.is_denial_transient = False
         self.catalogue = Catalogue()
         self.store = Ingesters(directory).open()
         self.ingester = Ingester(
             "ingester-1",
             IngesterLock(directory, OLDEST_VERSION, lambda: True),
             self.store,
-            MemoryBucket(),
+            MemoryBucket(before=self._check_policy),
             self.catalogue,
             MaintenanceConfig(3600, 3600, 3600, leave_timeout_seconds),
             on_commit=lambda codes: None,
@@ -52,6 +54,10 @@ class Scene:
             on_crash=lambda error: None,
         )
         self.ingester.lock()
+
+    def _check_policy(self, operation: str, key: str) -> None:
+        if key.partition("/")[0] in self.denied:
+            raise BucketError(f"{key} is denied", transient=self.is_denial_transient)
 
     def write(self, *numbers: int, tenants: Sequence[str] = (TENANT,)) -> None:
         payloads = {tenant: payload(*numbers, tenant=tenant) for tenant in tenants}
@@ -89,6 +95,27 @@ def test_failed_upload_is_reported_until_an_upload_succeeds(scene: Scene) -> Non
     scene.catalogue.is_down = False
     assert scene.ingester.flush()
     assert said() == (True, False)
+
+
+@pytest.mark.parametrize("is_transient", [False, True])
+def test_tenants_whose_uploads_fail_hold_up_no_other_and_are_named(scene: Scene, is_transient: bool) -> None:
+    scene.denied, scene.is_denial_transient = {f"denied-{n}" for n in range(2 * MAX_TRANSIENT_FAILURES)}, is_transient
+    for number in range(2):
+        scene.write(number, tenants=sorted(scene.denied))
+        assert not scene.ingester.flush()
+    scene.write(1, tenants=["allowed"])
+    assert not scene.ingester.flush()
+    assert scene.catalogue.tenants == ["allowed"]
+    assert set(scene.ingester.status().failing_tenants) == scene.denied
+    assert scene.ingester.maintenance.is_failure_confined is not is_transient, "a cycle that gave up proves nothing"
+    repaired = scene.ingester.status().failing_tenants[-1]
+    scene.denied.remove(repaired)
+    for _ in range(2):
+        assert not scene.ingester.flush()
+    assert scene.catalogue.tenants == ["allowed", repaired, repaired]
+    scene.denied.clear()
+    assert scene.ingester.flush()
+    assert scene.ingester.status().failing_tenants == ()
 
 
 def test_a_flush_makes_one_block_however_often_its_upload_is_tried(scene: Scene) -> None:

@@ -267,6 +267,7 @@ def test_large_ring_is_summarised_briefly() -> None:
     ("storage", "kind", "named"),
     [
         (StorageFacts(quarantined=("01JBLOCK",)), "quarantined-blocks", "01JBLOCK"),
+        (StorageFacts(quarantined=("01JBLOCK",), quarantined_tenants=("b",)), "quarantined-blocks", "the tenant b."),
         (StorageFacts(overdue=("team-a: The period is too short.",)), "retention", "team-a: The period"),
     ],
 )
