@@ -28,6 +28,7 @@ class PushLedger:
     acknowledged: set[str] = field(default_factory=set)
     rejected: int = 0  #: error responses and requests without a response
     answers: dict[int, int] = field(default_factory=dict)  #: count per HTTP status; 0 = no response
+    last_rejection_seconds: float = 0.0  #: by the monotonic clock
 
 
 class Pushers:
@@ -94,6 +95,7 @@ class Pushers:
                 self._book.acknowledged.add(mark)
             else:
                 self._book.rejected += 1
+                self._book.last_rejection_seconds = time.monotonic()
         return status == 200
 
 

@@ -25,7 +25,7 @@ class Replicated:
         self._folder = folder
         self._name = folder / "name.sock"
         self._ports = [free_port(), free_port()]
-        self._processes: list[subprocess.Popen[bytes]] = []
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._primary = 0
 
     @property
@@ -35,15 +35,22 @@ class Replicated:
 
     def start(self) -> None:
         """Start both servers and wait until replication is running."""
-        for number, port in enumerate(self._ports):
-            command = [str(server_binary()), "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly"]
-            command += ["no", "--repl-diskless-sync-delay", "0", "--unixsocket", str(self._socket(number))]
-            command += ["--requirepass", PASSWORD, "--masterauth", PASSWORD]
-            self._processes.append(subprocess.Popen([*command, "--dir", str(self._folder)], stdout=subprocess.DEVNULL))
-            eventually(lambda number=number: self._responds(number), "the server answers")  # type: ignore[misc]
+        self._start_server(0)
         self._name.symlink_to(self._socket(0))
-        self.client(1).replicaof("127.0.0.1", str(self._ports[0]))
-        eventually(lambda: self._is_copy(1), "the replica has everything")
+        self._start_replica()
+
+    def _start_server(self, number: int) -> None:
+        command = [str(server_binary()), "--bind", "127.0.0.1", "--port", str(self._ports[number]), "--save", ""]
+        command += ["--appendonly", "no", "--repl-diskless-sync-delay", "0", "--unixsocket", str(self._socket(number))]
+        command += ["--requirepass", PASSWORD, "--masterauth", PASSWORD]
+        self._processes[number] = subprocess.Popen([*command, "--dir", str(self._folder)], stdout=subprocess.DEVNULL)
+        eventually(lambda: self._responds(number), "the server answers")
+
+    def _start_replica(self) -> None:
+        replica = 1 - self._primary
+        self._start_server(replica)
+        self.client(replica).replicaof("127.0.0.1", str(self._ports[self._primary]))
+        eventually(lambda: self._is_copy(replica), "the replica has everything")
 
     def client(self, number: int) -> redis.Redis:
         """Return a client of one server."""
@@ -54,6 +61,20 @@ class Replicated:
         old, new = self._primary, 1 - self._primary
         self.client(new).replicaof("NO", "ONE")
         self.client(old).replicaof("127.0.0.1", str(self._ports[new]))
+        self._move_name(new)
+
+    def detach_replica(self) -> None:
+        """Stop the replication, so that the replica becomes stale."""
+        self.client(1 - self._primary).replicaof("NO", "ONE")
+
+    def fail_over(self) -> None:
+        """Kill the primary, move the name to the detached replica, and give that a new replica."""
+        self._processes[self._primary].kill()
+        self._processes[self._primary].wait()
+        self._move_name(1 - self._primary)
+        self._start_replica()
+
+    def _move_name(self, new: int) -> None:
         moved = self._folder / "moved.sock"
         moved.symlink_to(self._socket(new))
         moved.replace(self._name)
@@ -61,7 +82,7 @@ class Replicated:
 
     def close(self) -> None:
         """Stop both servers immediately."""
-        for process in self._processes:
+        for process in self._processes.values():
             process.kill()
             process.wait()
 

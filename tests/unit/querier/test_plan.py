@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
+import random
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.querier.plan import PartDigest, PartIdentities, PartRead, make_plan, settle
+from ingest.querier.plan import PartDigest, PartIdentities, PartRead, ReadPlan, is_all_of, make_plan, settle
 from ingest.storage.block.meta import COMPACTED
 
 Row = tuple[int, int, int]  # fingerprint, time_ns, identity
@@ -219,3 +221,95 @@ def test_any_parts_of_any_owners_give_the_union_of_their_rows_once(parts: list[H
     counted, _ = carry_out(parts, rotation)
     union = {row for part in parts for row in part.rows}
     assert counted == Counter(dict.fromkeys(union, 1))
+
+
+def modelled_plan(parts: list[Held], rotation: int, ahead: str) -> tuple[set, set]:
+    """Apply the plan's rules to one series at a time. Return the (part id, series) that are whole, and disputed."""
+    cells = [
+        (part, series, times)
+        for part, series in itertools.product(parts, (1, 2, 3))
+        if (times := [row[1] for row in part.rows if row[0] == series])
+    ]
+
+    def overlapping(part: Held, series: int, times: list[int]) -> list[str]:
+        others = [cell for cell in cells if cell[0] is not part and cell[1] == series]
+        return [other.owner for other, _, theirs in others if min(theirs) <= max(times) and min(times) <= max(theirs)]
+
+    rest = [cell for cell in cells if cell[0].owner != COMPACTED or overlapping(*cell)]
+    whole, disputed = {(cell[0].part_id, cell[1]) for cell in cells if cell not in rest}, set()
+    owners = sorted({part.owner for part, _, _ in rest})
+    for series in {cell[1] for cell in rest}:
+        holders, rows = [cell for cell in rest if cell[1] == series], {}
+        for part, _, _ in holders:
+            rows[part.owner] = rows.get(part.owner, frozenset()) | {row for row in part.rows if row[0] == series}
+        if len(set(rows.values())) > 1 or any(cell[0].owner in overlapping(*cell) for cell in holders):
+            disputed |= {(part.part_id, series) for part, _, _ in holders}
+        else:
+            chosen = next(one for one in (COMPACTED, ahead, *(2 * owners)[rotation % len(owners) :]) if one in rows)
+            whole |= {(part.part_id, series) for part, _, _ in holders if part.owner == chosen}
+    return whole, disputed
+
+
+def test_the_plan_follows_a_simple_model_and_prefers_compacted_rows_then_large_parts() -> None:
+    rng = random.Random(0)
+    for _ in range(200):
+        rows = sorted((rng.randint(1, 3), rng.randrange(6), rng.getrandbits(62)) for _ in range(rng.randint(1, 8)))
+        parts = []
+        for owner in rng.choices([*"abc", COMPACTED], k=rng.randint(1, 4)):
+            own, cut = [row for row in rows if rng.random() < 0.85], rng.randrange(7)
+            for piece in filter(
+                None, ({row for row in own if (row[1] < cut) is is_early} for is_early in (True, False))
+            ):
+                parts.append(Held(owner, f"part-{rng.random()}", owner, frozenset(piece)))
+        rotation, ahead = rng.randrange(5), rng.choice("abcdef")
+        digests = [digest_of(part) for part in parts]
+        copies = [replace(digest, source="bucket") for digest in digests]
+        plan = make_plan(rng.sample(digests + copies, 2 * len(parts)), rotation, [ahead])
+        planned = [
+            {(key[1], one) for key, series in kind.items() for one in series.tolist()}
+            for kind in (plan.whole, plan.disputed)
+        ]
+        assert tuple(planned) == modelled_plan(parts, rotation, ahead)
+
+        by_key = {(part.source, part.part_id): part for part in parts}
+        identities = [identities_of(by_key[key], set(wanted.tolist())) for key, wanted in plan.disputed.items()]
+        reads = settle(plan, identities)
+        assert rows_read(reads, parts) == Counter({row for part in parts for row in part.rows})
+        rank = {one.part_id: (one.owner == COMPACTED, len(one.fingerprint)) for one in identities}
+        for read in reads:
+            assert {column.dtype.name for column in (read.whole, read.row_fingerprint, read.row_hi, read.row_lo)} == {
+                "uint64"
+            }
+            assert rows_read([read], parts)
+            for row in rows_read([read], parts):
+                if (read.part_id, row[0]) in planned[1]:
+                    assert rank[read.part_id] == max(rank[part.part_id] for part in parts if row in part.rows)
+
+
+@pytest.mark.parametrize("column", ["count", "digest_hi", "digest_lo"])
+def test_a_difference_in_the_last_bit_of_any_digest_column_is_a_dispute(column: str) -> None:
+    first, second = (digest_of(Held(owner, owner, owner, frozenset({(1, 10, 2**62)}))) for owner in "ab")
+    assert len(make_plan([first, replace(second, **{column: getattr(second, column) + 1})]).disputed) == 2
+
+
+@pytest.mark.parametrize(
+    ("owners", "whole"),
+    [("aa", [[1], [1]]), ("ab", [[], []]), ([COMPACTED, "a"], [[1], [1]]), ([COMPACTED, "a", "b"], [[1], [], []])],
+)
+def test_a_series_is_read_whole_only_where_a_late_row_cannot_count_twice(owners: list[str], whole: list) -> None:
+    parts = [Held(str(n), str(n), owner, frozenset({(1, 10, n)})) for n, owner in enumerate(owners)]
+    reads = settle(ReadPlan({}), [identities_of(part, {1}) for part in parts])
+    assert [read.whole.tolist() for read in reads] == whole
+
+
+def test_a_result_that_was_read_ahead_counts_only_if_the_plan_reads_all_of_it() -> None:
+    digest, key = digest_of(Held("a", "head", "a", frozenset({(1, 10, 100), (2, 10, 101)}))), ("a", "head")
+    both = digest.fingerprint[::-1]
+    plans = [ReadPlan({key: both}), ReadPlan({key: both[:1]}), ReadPlan({}), ReadPlan({key: both}, {key: both})]
+    assert [is_all_of([digest], plan) for plan in plans] == [True, False, False, False]
+
+
+def test_selecting_series_retains_their_processes_and_profile_counts() -> None:
+    digest = digest_of(Held("a", "head", "a", frozenset({(1, 10, 100), (2, 10, 101)})))
+    selected = replace(digest, process=np.array([7, 8]), profiles=np.array([3, 4])).only(np.array([False, True]))
+    assert (selected.processes.tolist(), selected.profile_counts.tolist()) == ([8], [4])
