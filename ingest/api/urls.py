@@ -36,6 +36,7 @@ from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
 from ingest.api.rest.incidents import IncidentsView
 from ingest.api.rest.occurrences import OccurrencesView
+from ingest.api.rest.outcomes import OutcomesView
 from ingest.api.rest.overview import OverviewView
 from ingest.api.rest.process_state import DeathsView, RunningView, RunsView
 from ingest.api.rest.push import PushView
@@ -153,6 +154,7 @@ urlpatterns = [
     path("api/v1/functions", FunctionsView.as_view(), name="functions"),
     path("api/v1/running", RunningView.as_view()),
     path("api/v1/deaths", DeathsView.as_view()),
+    path("api/v1/outcomes", OutcomesView.as_view()),
     path("api/v1/runs", RunsView.as_view()),
     path("api/v1/calls", CallsView.as_view(), name="calls"),
     path("api/v1/calls/denominator", DenominatorView.as_view(), name="call-denominator"),

@@ -50,6 +50,7 @@ for command in (
     process_state.running,
     process_state.deaths,
     process_state.runs,
+    process_state.outcomes,
     report,
     history,
     where,

@@ -1,4 +1,4 @@
-"""``phlare running``, ``phlare deaths`` and ``phlare runs``: what hangs, what died, and how scripts ran."""
+"""``phlare running``, ``deaths``, ``runs`` and ``outcomes``: what hangs, what died, and how scripts and calls ended."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
+from ingest.text.outcome_lines import outcome_lines
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 
 _service = click.argument("service", default="")
@@ -55,6 +56,20 @@ def runs(context: Context, service: str, start: str, until: str, limit: str) -> 
     Without a SERVICE, all services are listed.
     """
     _show(context, "runs", service, {"from": start, "until": until, "limit": limit}, run_lines)
+
+
+@click.command()
+@_service
+@click.option("--from", "start", default="now-1h", show_default=True, help="Start of the time range.")
+@_until
+@click.option("-n", "--limit", default="20", show_default=True, help="Maximum number of rows of each kind.")
+@server_options
+def outcomes(context: Context, service: str, start: str, until: str, limit: str) -> None:
+    """Count calls by status, attempts by server, and tasks by queue.
+
+    Without a SERVICE, all services are listed.
+    """
+    _show(context, "outcomes", service, {"from": start, "until": until, "limit": limit}, outcome_lines)
 
 
 def _show(

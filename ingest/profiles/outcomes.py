@@ -13,6 +13,11 @@ _REJECTION: Final = re.compile(
     r"HTTP 4|gRPC (?!UNKNOWN|DEADLINE_EXCEEDED|UNIMPLEMENTED|INTERNAL|UNAVAILABLE|DATA_LOSS)"
 )
 _LATE: Final = "then "
+#: Any client can push any frame. A status of this form is safe in the words of a message.
+_STATUS: Final = re.compile(r"(?a)([A-Za-z]{3,8} )?[A-Z0-9][A-Z0-9_]{0,39}|ok|cancelled")
+UNKNOWN_ERROR: Final = "error"
+#: Never uploaded, because an attempt that hangs has no outcome.
+NO_RESPONSE: Final = "no response"
 
 #: What a server does whose callers get a status. Each completes the sentence "db-1:5432 ...".
 _PREDICATES: Final = {
@@ -30,7 +35,16 @@ _PREDICATES: Final = {
     "EAI_NODATA": "cannot be resolved",
     "EAI_NONAME": "cannot be resolved",
     "TLS CERT_HAS_EXPIRED": "has an expired certificate",
-    "error": "fails",
+    UNKNOWN_ERROR: "returns errors",
+    NO_RESPONSE: "does not respond",
+}
+_PAST: Final = {
+    "refuses": "refused",
+    "drops": "dropped",
+    "does": "did",
+    "is": "was",
+    "cannot": "could not",
+    "has": "had",
 }
 _MEANINGS: Final = {
     "EACCES": "permission denied",
@@ -97,6 +111,11 @@ class Server(NamedTuple):
         return not self.address.endswith("]")
 
     @property
+    def destination(self) -> str:
+        """The address if a profiled service may be behind it, or else an empty string."""
+        return self.address if self.has_address and self.system in ("http", "grpc") else ""
+
+    @property
     def title(self) -> str:
         """The name in a sentence."""
         return self.address if self.has_address else f"{self.system} {self.address}"
@@ -125,7 +144,9 @@ def parse_call_outcome(frame: str) -> CallOutcome:
     """Parse a frame of ``CALL_OUTCOMES``."""
     status, _, reason = frame.partition(": ")
     if status.endswith("failed"):
-        return CallOutcome(status.removesuffix(" failed"), StatusClass.FAILED, reason)
+        return CallOutcome(
+            status.removesuffix(" failed"), StatusClass.FAILED, reason if _STATUS.fullmatch(reason) else ""
+        )
     # A 5xx is no failure if the client had left.
     kind = class_of(status)
     return CallOutcome(status, StatusClass.REJECTED if kind is StatusClass.FAILED else kind)
@@ -136,7 +157,12 @@ def parse_attempt(frame: str) -> Attempt | None:
     """Parse a frame of ``DESTINATION_OUTCOMES``. Returns None for the placeholder beyond the profiler's limit."""
     server, _, status = frame.partition(": ")
     system, _, address = server.partition(" ")
-    return Attempt(Server(system, address), status.removeprefix(_LATE), status.startswith(_LATE)) if status else None
+    name = status.removeprefix(_LATE)
+    return (
+        Attempt(Server(system, address), name if _STATUS.fullmatch(name) else UNKNOWN_ERROR, status.startswith(_LATE))
+        if status
+        else None
+    )
 
 
 def parse_sent_task(frame: str) -> tuple[str, str]:
@@ -157,7 +183,9 @@ def explained(reason: str) -> str:
     return f"{reason} ({_MEANINGS[reason]})" if reason in _MEANINGS else reason
 
 
-def server_predicate(status: str) -> str:
-    """Return what a server does, as in ``refuses connections``."""
+def server_predicates(status: str) -> tuple[str, str]:
+    """Return what a server does and did, as in ``refuses connections``."""
     is_response = status.startswith(("HTTP", "gRPC", "SQLSTATE", "MySQL 1", "Redis"))
-    return _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explained(status)}"
+    present = _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explained(status)}"
+    verb, _, rest = present.partition(" ")
+    return present, f"{_PAST.get(verb, verb[:-1] + 'ed')} {rest}"

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from ingest.text.units import counted, elapsed, quantity, shown_ns
-from ingest.time_units import NS_PER_MS
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 _MAX_FRAMES: Final = 8
 _Document = Mapping[str, Any]
@@ -61,6 +61,17 @@ def run_lines(document: _Document) -> Iterator[str]:
             f"id {run['id']}",
         )
         yield f"{_time(run['start_ms'])} {run['service']} {run['script']}: {'; '.join(figures)}"
+    for job in document.get("schedules", ()):  # older servers send none
+        due = f"{'OVERDUE since' if job['is_overdue'] else 'next due at'} {_time(job['due_ms'])}"
+        yield f"{job['service']} {job['script']} runs {every(job['interval_ms'])}; {due}"
+
+
+def every(interval_ms: int) -> str:
+    """Word a measured interval, as in ``every 5 minutes``, in the largest unit of which it is nearly a multiple."""
+    for unit, unit_ms in (("day", MS_PER_DAY), ("hour", MS_PER_HOUR), ("minute", MS_PER_MINUTE)):
+        if (count := round(interval_ms / unit_ms)) and abs(interval_ms - count * unit_ms) <= max(unit_ms / 20, 15_000):
+            return f"every {counted(count, unit).removeprefix('1 ')}"
+    return f"about every {elapsed(interval_ms // MS_PER_SECOND)}"
 
 
 def _latest(count: int, listed: list[Any]) -> str:

@@ -16,8 +16,10 @@ from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
 from ingest.insights.service_stats.dependencies import Dependency, read_callees, read_callers
 from ingest.insights.service_stats.destinations import is_address
+from ingest.insights.service_stats.outcomes import outcomes_document
 from ingest.insights.service_stats.reader import including
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, read_services
+from ingest.profiles.outcomes import StatusClass, explained
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_SECOND
@@ -28,6 +30,7 @@ from ingest.wiring.incidents import name_destination
 
 #: Per table. A crawler has a destination for each site.
 _MAX_ROWS: Final = 100
+_MAX_ERRORS: Final = 4
 
 
 def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any]:
@@ -40,13 +43,21 @@ def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any
     run_ms = (
         {service.name: service.run_ms for service in read_services(page.reader, of_callers, False)} if callers else {}
     )
+    outcomes = outcomes_document(page.process_state, scope.whole, _MAX_ROWS)
     return {
+        "servers": list(map(_server_row, outcomes["servers"])),
+        "queues": [
+            queue | {name: shown_number(queue[name]) for name in ("sent", "delayed", "run")}
+            for queue in outcomes["queues"]
+        ],
         "callees": [
             _row(scope, callee, links.get(callee.destination, ""), scope.service.run_ms)
             for callee in callees[:_MAX_ROWS]
         ],
         "callers": [_row(scope, caller, caller.caller, run_ms.get(caller.caller, 0)) for caller in callers[:_MAX_ROWS]],
-        "max_rows": _MAX_ROWS if max(len(callees), len(callers)) > _MAX_ROWS else 0,
+        "max_rows": _MAX_ROWS
+        if max(len(callees), len(callers), len(outcomes["servers"]), len(outcomes["queues"])) >= _MAX_ROWS
+        else 0,
         "may_name_destinations": len(page.tenants) == 1 and caller_of(request).may(page.tenants[0], Scope.ADMIN),
         "naming_address": scope.link("/destinations", tab="dependencies"),
     }
@@ -63,6 +74,20 @@ def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: i
         "mean": shown_duration(dependency.duration_ns / dependency.calls),
         "failed": shown_share(dependency.failures, dependency.calls),
         "is_failing": dependency.failures >= 0.01 * dependency.calls,
+    }
+
+
+def _server_row(server: dict[str, Any]) -> dict[str, Any]:
+    errors = [one for one in server["statuses"] if one["status_class"] in (StatusClass.REJECTED, StatusClass.FAILED)]
+    return server | {
+        "count": shown_number(server["count"]),
+        "rejected": shown_share(server["rejected"], server["count"]),
+        "failed": shown_share(server["failed"], server["count"]),
+        "is_failing": server["failed"] >= 0.01 * server["count"],
+        "errors": [
+            f"{shown_number(one['count'])} \N{MULTIPLICATION SIGN} {explained(one['status'])}"
+            for one in errors[:_MAX_ERRORS]
+        ],
     }
 
 

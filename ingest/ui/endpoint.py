@@ -32,6 +32,7 @@ from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.line_table import LineTable, excerpt
 from ingest.ui.process_state import running_panel, stall_notice
 from ingest.ui.service_scope import ServiceScope
+from ingest.ui.statuses import status_charts
 
 #: The values of ``show``. Those of exemplar calls are also the values of their label ``outcome``.
 _VIEWS: Final = {"": "All calls", "slow": "Slowest 1 %", "failed": "Failed"}
@@ -80,7 +81,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         if charts.grid != TimeGrid.of(scope.service):
             timeline = CallTimeline(page.reader, all_releases, charts.grid, measures)
         second = charts.failures(timeline.steps) if stats.total(Measure.FAILURES) else charts.rate(timeline)
-        context["charts"] = [charts.durations(timeline.steps), second]
+        context["charts"] = [charts.durations(timeline.steps), second, *status_charts(scope, all_releases)]
         if stats.measured_calls(Measure.QUEUE_TIME):
             context["charts"].append(charts.queue_time(timeline.steps))
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}

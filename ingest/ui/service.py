@@ -37,6 +37,7 @@ from ingest.ui.releases import releases_tab
 from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names
 from ingest.ui.service_scope import ServiceScope
+from ingest.ui.statuses import status_charts
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
 _WARM_UP: Final = 0.2
@@ -153,6 +154,7 @@ def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
         yield charts.queue_time(steps)
     if stats.measured_calls(Measure.FAILURES):
         yield charts.failures(steps)
+        yield from status_charts(scope, scope.whole)
     per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:
         yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]})

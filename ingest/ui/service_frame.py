@@ -10,7 +10,14 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.services import ServiceTypes, read_types
-from ingest.profiles.call_types import ADDRESSED_CALLS, OUTGOING_CALLS, QUERIES
+from ingest.profiles.call_types import (
+    ADDRESSED_CALLS,
+    DESTINATION_OUTCOMES,
+    OUTGOING_CALLS,
+    QUERIES,
+    QUEUED_CALLS,
+    TASKS_SENT,
+)
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.process_state import DEATHS, RUNS
@@ -21,6 +28,7 @@ from ingest.ui.tenancy import tenants_of_page
 
 FLAME_GRAPH: Final = "flame graph"
 REPORT: Final = "report"
+_DEPENDENCY_TYPES: Final = {OUTGOING_CALLS, ADDRESSED_CALLS, DESTINATION_OUTCOMES, TASKS_SENT, QUEUED_CALLS}
 
 
 def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
@@ -30,9 +38,7 @@ def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
         "runs": RUNS in types.every,
         "releases": True,
         "queries": QUERIES in types.every,
-        "dependencies": OUTGOING_CALLS in types.every
-        or ADDRESSED_CALLS in types.every
-        or service in page.destination_links.values(),
+        "dependencies": not _DEPENDENCY_TYPES.isdisjoint(types.every) or service in page.destination_links.values(),
         "memory": types.memory is not None,
         "deaths": DEATHS in types.every,
     }

@@ -1,4 +1,4 @@
-"""The tools ``running_calls``, ``process_deaths`` and ``script_runs``."""
+"""The tools ``running_calls``, ``process_deaths``, ``script_runs`` and ``call_outcomes``."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from ingest.api.mcp.arguments import Caller, RangeArguments, complete, matchers_
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.insights.process_state.documents import deaths_document, running_document, runs_document
 from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.service_stats.outcomes import outcomes_document
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.types import Selection
+from ingest.text.outcome_lines import outcome_lines
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_duration_history
@@ -43,6 +45,12 @@ def script_runs(caller: Caller, args: ProcessStateArguments) -> TextBuilder:
     """Return the latest runs."""
     sel = _selection(caller, args)
     return _text(caller, sel, "runs", run_lines(runs_document(_reader(), sel, _MAX_LISTED)))
+
+
+def call_outcomes(caller: Caller, args: ProcessStateArguments) -> TextBuilder:
+    """Return the statuses of calls and attempts, and the tasks of queues."""
+    sel = _selection(caller, args)
+    return _text(caller, sel, "dependencies", outcome_lines(outcomes_document(_reader(), sel, _MAX_LISTED)))
 
 
 def _reader() -> ProcessStateReader:

@@ -24,7 +24,13 @@ from ingest.api.mcp.endpoints import (
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
-from ingest.api.mcp.process_state import ProcessStateArguments, process_deaths, running_calls, script_runs
+from ingest.api.mcp.process_state import (
+    ProcessStateArguments,
+    call_outcomes,
+    process_deaths,
+    running_calls,
+    script_runs,
+)
 from ingest.api.mcp.services import ListServices, list_services
 from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder, shown
 from ingest.querier.types import QueryRejectedError, UnavailableError
@@ -124,6 +130,13 @@ TOOLS: Final = (
         "Lists the runs of scripts and batch jobs, with outcome, duration, CPU time, queries and peak memory.",
         ProcessStateArguments,
         script_runs,
+    ),
+    Tool(
+        "call_outcomes",
+        "Statuses and reasons",
+        "Counts calls by status and reason, errors of databases and other servers, and tasks sent and run.",
+        ProcessStateArguments,
+        call_outcomes,
     ),
     Tool(
         "top_functions",

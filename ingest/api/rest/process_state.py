@@ -161,15 +161,28 @@ class ScriptRunResponse(serializers.Serializer):
     has_failed = serializers.BooleanField()
 
 
+class ScriptScheduleResponse(serializers.Serializer):
+    """The schedule that a script's runs have followed in the weeks up to the end of the range."""
+
+    service = serializers.CharField()
+    script = serializers.CharField()
+    interval_ms = serializers.IntegerField()
+    due_ms = serializers.IntegerField(help_text="When the run after the last finished one should start.")
+    is_overdue = serializers.BooleanField(help_text="Whether two runs are missing.")
+
+
 class ScriptRunsResponse(shapes.QueryResponse):
     """The runs that ended in the range."""
 
     count = serializers.IntegerField()
     failed = serializers.IntegerField()
     runs = ScriptRunResponse(many=True, help_text="Newest first.")
+    schedules = ScriptScheduleResponse(many=True, help_text="Of the scripts that run regularly.")
 
 
-class _ProcessStateView(ApiView):
+class ProcessStateView(ApiView):
+    """Returns a document about a selection."""
+
     takes_partial = False  # a missing upload would show calls that have ended, or hide a death
 
     def respond(
@@ -181,7 +194,7 @@ class _ProcessStateView(ApiView):
         return self.result_response(log.result(None), **document)
 
 
-class RunningView(_ProcessStateView):
+class RunningView(ProcessStateView):
     """Running calls."""
 
     @extend_schema(operation_id="running", parameters=[ProcessStateQuery], responses={200: RunningResponse, **_ERRORS})
@@ -193,7 +206,7 @@ class RunningView(_ProcessStateView):
         )
 
 
-class DeathsView(_ProcessStateView):
+class DeathsView(ProcessStateView):
     """Deaths of processes."""
 
     @extend_schema(operation_id="deaths", parameters=[DeathsQuery], responses={200: DeathsResponse, **_ERRORS})
@@ -202,7 +215,7 @@ class DeathsView(_ProcessStateView):
         return self.respond(self.read_query(DeathsQuery), deaths_document)
 
 
-class RunsView(_ProcessStateView):
+class RunsView(ProcessStateView):
     """Runs of scripts."""
 
     @extend_schema(operation_id="runs", parameters=[ProcessStateQuery], responses={200: ScriptRunsResponse, **_ERRORS})

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
+from ingest.insights.calls.kinds import CallKind
 from ingest.insights.process_state.deaths import DeathReport, read_death_report, read_deaths
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.running import RunningCalls, read_running, with_lines
 from ingest.insights.process_state.runs import ScriptRun, read_runs
+from ingest.insights.process_state.schedules import learn_schedule, read_job_runs
 from ingest.insights.process_state.stacks import CodeStack
-from ingest.profiles.calls import Handler
+from ingest.profiles.calls import LABEL_CALL_KIND, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_title
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import Selection
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 
 Document = dict[str, Any]
 
@@ -40,7 +44,33 @@ def deaths_document(reader: ProcessStateReader, sel: Selection, limit: int) -> D
 def runs_document(reader: ProcessStateReader, sel: Selection, limit: int) -> Document:
     """Count the runs that ended in the selection, and describe the latest ``limit``."""
     runs = read_runs(reader, sel)
-    return {"count": len(runs), "failed": sum(bool(run.failure) for run in runs), "runs": [*map(_run, runs[:limit])]}
+    return {
+        "count": len(runs),
+        "failed": sum(bool(run.failure) for run in runs),
+        "runs": [*map(_run, runs[:limit])],
+        "schedules": schedule_documents(reader, sel)[:limit],
+    }
+
+
+def schedule_documents(reader: ProcessStateReader, sel: Selection) -> list[Document]:
+    """Describe the schedules of the selected scripts, the earliest due time first. This reads weeks, in one query."""
+    of_runs = replace(sel, matchers=(*sel.matchers, Matcher(LABEL_CALL_KIND, "=", CallKind.RUN.value)))
+    try:
+        jobs = read_job_runs(ProcessStateReader(reader.querier), of_runs)
+    except (QueryRejectedError, UnavailableError):  # trouble with older data must not hide the runs of the range
+        return []
+    documents: list[Document] = [
+        {
+            "service": service,
+            "script": script,
+            "interval_ms": schedule.interval_ms,
+            "due_ms": schedule.due_ms,
+            "is_overdue": schedule.overdue_ms() <= sel.end_ms,
+        }
+        for (service, script), runs in jobs.items()
+        if (schedule := learn_schedule(runs))
+    ]
+    return sorted(documents, key=lambda document: document["due_ms"])
 
 
 def _running(calls: RunningCalls) -> Document:
