@@ -162,6 +162,9 @@ class IngestConfig:
     alert_webhook: str = field(default="", repr=False)
     """Webhook URL that is notified when alerts fire and resolve. Treated as a secret."""
 
+    heartbeat_url: str = field(default="", repr=False)
+    """URL that is requested regularly while a new incident would be reported. Treated as a secret."""
+
     alertmanager_urls: tuple[str, ...] = field(default=(), repr=False)
     """External Alertmanagers. Each receives all alerts."""
 

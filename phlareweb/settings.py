@@ -152,6 +152,7 @@ INGEST = IngestConfig(
     added_receivers_enabled=env.env_bool("PHLARE_ADDED_RECEIVERS_ENABLED", _ingest.added_receivers_enabled),
     receiver_forbidden_networks=service_urls.blocklist(env, "PHLARE_RECEIVER_FORBIDDEN_NETWORKS"),
     alert_webhook=service_urls.receiver(env, "PHLARE_ALERT_WEBHOOK", gets_alerts=True),
+    heartbeat_url=service_urls.server(env, "PHLARE_HEARTBEAT_URL", is_secret=True),
     alertmanager_urls=service_urls.servers(env, "PHLARE_ALERTMANAGER_URL"),
     alertmanager_program=env.env_text("PHLARE_ALERTMANAGER_PROGRAM"),
     own_metrics_tenant=env.env_text("PHLARE_OWN_METRICS_TENANT"),

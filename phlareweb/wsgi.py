@@ -50,6 +50,10 @@ if settings.ROLE == "web":
     from ingest.wiring.health_status import get_health_watch
 
     get_health_watch()  # starts the background health checks
+    if settings.INGEST.heartbeat_url:
+        from ingest.wiring.heartbeat import start_heartbeat
+
+        start_heartbeat()
     if settings.GRPC_PORT:
         # Imported only if enabled, because the gRPC library takes 19 MB.
         from ingest.api.grpc_process import serve

@@ -88,6 +88,11 @@ def post(
     return _request("POST", target, msgspec.json.encode(message), headers, blocklist)
 
 
+def get(address: ServerUrl) -> DeliveryResult:
+    """GET one of the operator's URLs. Redirects are not followed."""
+    return _request("GET", address, None, {}, _ANY_NETWORK)
+
+
 def _request(
     method: str, address: ServerUrl, body: bytes | None, headers: Mapping[str, str], blocklist: NetworkBlocklist
 ) -> DeliveryResult:
