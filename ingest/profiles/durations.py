@@ -35,6 +35,8 @@ class DurationHistogram:
     buckets: Mapping[int, DurationBucket] = field(default_factory=dict)  #: by upper bound in ns; none is empty
 
     def __add__(self, other: DurationHistogram) -> DurationHistogram:
+        if not (self.buckets and other.buckets):
+            return self if self.buckets else other
         merged = dict(self.buckets)
         for bound, one in other.buckets.items():
             calls, sum_ns = merged.get(bound, (0, 0))

@@ -37,6 +37,7 @@ from ingest.querier.ports import (
 from ingest.querier.read_sources import ReadSources
 from ingest.querier.rollup_calls import BlockTotalsResult
 from ingest.querier.rollups import RollupQuerier, RollupResult, rows_of_blocks
+from ingest.querier.shared_reads import read_once
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
 from ingest.query_executor.messages import (
@@ -51,8 +52,9 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import TooManySeriesError
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import LIGHT_BYTES, SLICE_BLOCKS, joined
 from ingest.storage.block.meta import COMPACTED
+from ingest.time_units import NS_PER_HOUR
 
 #: A read is retried when a source fails or a part disappears between two requests, or the ring changes. Scaling
 #: changes one ingester in each zone, and each change can cost an attempt.
@@ -128,7 +130,7 @@ class QueryFanout:
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         # As in ``_digests``, ingesters skip their copies of compacted blocks unless the bucket fails.
-        superseded = self._catalogue.superseded(request.tenant, *request.scan_range)
+        superseded = self._superseded(request)
         current = msgspec.structs.replace(request, superseded=list(superseded))
         replies = self._query_ingesters(reading, current.shared_by(len(reading.ingesters)))
         if blocks := _not_in(replies, self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)):
@@ -167,8 +169,15 @@ class QueryFanout:
 
     def _without_deleted(self, request: ReadRequest) -> ReadRequest:
         """Add the tenant's deletions to the request, so that sources skip the deleted rows."""
-        deleted = self._deletions(request.tenant, *request.scan_range)
-        return msgspec.structs.replace(request, deleted=list(deleted))
+        hours, (start_ns, end_ns) = _in_hours(request), request.scan_range
+        deletions = read_once((self, "deletions", hours), lambda: self._deletions(*hours))
+        deleted = [deletion for deletion in deletions if deletion.overlaps(start_ns, end_ns - 1)]
+        return msgspec.structs.replace(request, deleted=deleted)
+
+    def _superseded(self, request: ReadRequest) -> Collection[str]:
+        """Unlike the list of visible blocks, this list may be older than the replies, so a page's queries share it."""
+        hours = _in_hours(request)
+        return read_once((self, "superseded", hours), lambda: self._catalogue.superseded(*hours))
 
     def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
         reading.forget_damage()
@@ -223,17 +232,19 @@ class QueryFanout:
         tenant_and_range = request.tenant, *request.scan_range
         # List superseded blocks first. A block that is compacted between the two calls is then seen twice, and the plan
         # deduplicates it. In the opposite order, both the block and its replacement could be missed.
-        superseded = self._catalogue.superseded(*tenant_and_range)
+        superseded = self._superseded(request)
         current = msgspec.structs.replace(digest_request, superseded=list(superseded))
         # Weights depend on the rows of all sources, so weighted rows cannot be read ahead. If blocks have been
         # compacted, a worker reads too, and the ingesters should read at the same time instead of before it.
         reads_ahead = request.weighting is None and not superseded
         replies = self._query_ingesters(reading, current, ahead=request.op if reads_ahead else None)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
-        totals = self._rollups.totals(request, blocks) if self._rollups is not None and request.totals else {}
+        compacted = {ulid for ulid, block in blocks.items() if not block.owner}
+        totals = self._rollups.totals(request, compacted) if self._rollups is not None and request.totals else {}
         unknown = [block for block in _not_in(replies, blocks.values()) if block.part_id not in totals]
         self._check_blocks(len(unknown))
-        replies |= self._query_bucket(reading, digest_request, unknown)
+        ahead = request.op if not totals and _is_read_ahead(request, unknown) else None
+        replies |= self._query_bucket(reading, msgspec.structs.replace(digest_request, ahead=ahead), unknown)
         # The digests of a block with totals are needed only to recognise replicas of its rows.
         if shared := [blocks[ulid] for ulid in _overlapping_uncompacted(totals, replies.values())]:
             more = self._query_bucket(reading, digest_request, shared)
@@ -409,6 +420,26 @@ class QueryFanout:
 
 def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence[PartSelection] = ()) -> ReadRequest:
     return msgspec.structs.replace(request, parts=list(parts), blocks=list(blocks))
+
+
+def _is_read_ahead(request: ReadRequest, blocks: Sequence[BlockRef]) -> bool:
+    """Return whether a worker should send the result with the digests, which saves a round trip.
+
+    The blocks must fit into one slice and be no replicas of each other. Merges by name have roll-ups and a cache.
+    """
+    is_plain = request.op is ReadOp.POINTS or (request.op is ReadOp.MERGE and not request.by_name)
+    is_one_slice = len(blocks) <= SLICE_BLOCKS and sum(block.size_bytes for block in blocks) <= LIGHT_BYTES
+    return is_plain and request.weighting is None and is_one_slice and len({block.owner for block in blocks} - {""}) < 2
+
+
+def _in_hours(request: ReadRequest) -> tuple[str, int, int]:
+    """Return the tenant and the range in whole hours, which most queries of a page have in common."""
+    start_ns, end_ns = request.scan_range
+    return (
+        request.tenant,
+        max(start_ns - start_ns % NS_PER_HOUR, -(2**63)),
+        min(end_ns + -end_ns % NS_PER_HOUR, 2**63 - 1),
+    )
 
 
 def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> list[BlockRef]:

@@ -17,8 +17,16 @@ from typing import Final
 import msgspec
 
 from ingest.profiles.gauges import MAX_GAP_NS, is_settled
-from ingest.query_executor.executor import execute_read
-from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
+from ingest.query_executor.executor import execute_on_all_rows, execute_read
+from ingest.query_executor.messages import (
+    ReadOp,
+    ReadReply,
+    ReadRequest,
+    decode_reply,
+    encode_reply,
+    encode_request,
+    i64_column,
+)
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import joined
@@ -32,6 +40,8 @@ from ingest.storage.parts.cancellation import check_wanted
 _CACHEABLE_OPS: Final = frozenset(
     {ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES}
 )
+#: Like ``executor.AHEAD_ROWS``. The querier asks only for blocks without replicas, so the result is rarely discarded.
+_AHEAD_ROWS: Final = 100_000
 
 
 def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
@@ -42,6 +52,8 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
         return execute_sample_read(request, (SampleBlock(block, caches_series=True) for block in blocks), damaged)
     if request.sums:
         return execute_on_sums(request, blocks, damaged)
+    if request.ahead is not None:
+        return _execute_ahead(request, request.ahead, blocks, damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
     if (
@@ -68,6 +80,20 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
     whole = joined(replies) if replies else ReadReply()
     gone = sorted(selections) if names_parts else []
     return msgspec.structs.replace(whole, gone=gone, damaged=damaged + whole.damaged)
+
+
+def _execute_ahead(request: ReadRequest, op: ReadOp, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
+    """Run a digest request. If few rows match, also run ``op`` on all of them."""
+    digested, results, rows = [], [], 0
+    for block in blocks:
+        digested.append(_execute_cached(block, request))
+        rows += sum(int(i64_column(digest.count).sum()) for digest in digested[-1].digests)
+        if digested[-1].digests and rows <= _AHEAD_ROWS:
+            results.append(execute_on_all_rows(msgspec.structs.replace(request, op=op), [block], []))
+    digests = joined([*digested, ReadReply(damaged=damaged)])
+    if rows > _AHEAD_ROWS or not results or any(reply.damaged for reply in (digests, *results)):
+        return digests
+    return msgspec.structs.replace(joined(results), digests=digests.digests, whole=digests.whole)
 
 
 def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:

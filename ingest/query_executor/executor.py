@@ -418,17 +418,14 @@ class _Reader:
 
     def _totals_by_leaf(self) -> ReadReply:
         request = self._request
-        counted = 0
+        step_of = partial(steps_of, origin_ns=request.origin_ns, step_ns=request.step_ns)
 
-        def read(part: RowSource, rows: Rows) -> Totals:
-            nonlocal counted
-            step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
-            keys = *group_rows_by(part.series, rows.series, request.labels), step
-            counted += rows.profile_count
-            return self._counted(Totals.by_leaf(*keys, part, rows.row_index))
+        def read(part: Part) -> list[tuple[Totals, int]]:
+            matching, rows = self._rows_to_read(part)
+            return [(self._counted(table), count) for table, count in matching.leaf_sums(rows, request.labels, step_of)]
 
-        tables = list(self._over_profiles(read, request.labels, with_totals=False))
-        return self._totals_reply(counted, tables)
+        sums = list(chain.from_iterable(self._over(self._selected(), read)))
+        return self._totals_reply(sum(count for _, count in sums), [table for table, _ in sums])
 
     def _totals_reply(self, counted: int, tables: Sequence[Totals]) -> ReadReply:
         totals = TotalsReply.of(tables[0] if len(tables) == 1 else Totals.together(tables))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 import numpy as np
 
@@ -15,12 +16,16 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64
 from ingest.query_executor.messages import ReadRequest
 from ingest.storage.parts.deletions import PartDeletions
-from ingest.storage.parts.group_sums import GroupSums, sum_rows, sum_sample_groups
+from ingest.storage.parts.group_sums import GroupSums, sum_leaves, sum_rows, sum_sample_groups
 from ingest.storage.parts.grouping import distinct, is_among
 from ingest.storage.parts.labelled_series import LabelledSeries, has_sample_labels, match_series
 from ingest.storage.parts.part import Part, Rows, RowSource, SeriesDigest, empty_rows, series_digests
-from ingest.storage.parts.series_table import Series
+from ingest.storage.parts.series_table import Series, group_rows_by
 from ingest.storage.parts.split_rows import SplitRows, row_batches
+from ingest.storage.parts.totals import Totals
+
+#: In a part with more label sets, matching them all would cost more than it could save.
+_FEW_LABEL_SETS: Final = 1024
 
 
 class MatchingRows:
@@ -94,6 +99,19 @@ class MatchingRows:
             for batch in row_batches(rows):
                 yield sum_sample_groups(self._part, batch, step_of(batch.time_ns), names, self._open_matchers())
 
+    def leaf_sums(
+        self, rows: Rows, names: Collection[str], step_of: Callable[[I64], I64]
+    ) -> Iterator[tuple[Totals, int]]:
+        """Like :meth:`sums`, also by leaf. Each table comes with its number of profiles."""
+        of_senders = any((self._part.series.column(name, self.series).codes >= 0).any() for name in self._open_names)
+        if self._deletions or len(self._ids) or of_senders or not self._needs_sample_labels(names):
+            for source, batch in self.profiles(rows, names, with_totals=False):
+                keys = *group_rows_by(source.series, batch.series, names), step_of(batch.time_ns)
+                yield Totals.by_leaf(*keys, source, batch.row_index), batch.profile_count
+        else:
+            for batch in row_batches(rows):
+                yield sum_leaves(self._part, batch, step_of(batch.time_ns), names, self._open_matchers())
+
     def listed_series(self, names: Collection[str] | None) -> Iterator[tuple[Series, I64]]:
         """Yield the matching series that have rows at any time, with the labels in ``names`` or else all labels."""
         part = self._part
@@ -116,7 +134,18 @@ class MatchingRows:
     def _needs_sample_labels(self, names: Collection[str] | None) -> bool:
         if not (self._part.has_label_sets and len(self.series)):
             return False
-        return len(self._undecided) > 0 or has_sample_labels(self._part, self.series, names)
+        return has_sample_labels(self._part, self.series, names) or self._may_exclude_groups()
+
+    def _may_exclude_groups(self) -> bool:
+        """Pages exclude streams, health checks and running calls, of which many parts have none."""
+        if not len(self._undecided) or (label_sets := self._part.label_sets) is None:
+            return False
+        if self._deletions or len(self._ids) or len(label_sets) > _FEW_LABEL_SETS:
+            return True
+        matchers = self._open_matchers()
+        return not all(matcher.matches("") for matcher in matchers) or len(label_sets.select(matchers)) < len(
+            label_sets
+        )
 
     def _open_matchers(self) -> list[Matcher]:
         """Return the matchers that a sample group of the selected series may fail."""

@@ -27,7 +27,8 @@ from ingest.storage.sums.reader import SumBlock
 #: and footers, and a query for a gauge opens three hours.
 MAX_READ_MEMORY_BYTES = 192 << 20
 #: Limit on decoded samples. They mostly serve the blocks at both ends of a range, whose results are not cached.
-MAX_SAMPLE_CACHE_BYTES = 32 << 20
+#: The pages about 20 Python workers need about 25 MiB per hour.
+MAX_SAMPLE_CACHE_BYTES = 64 << 20
 
 
 def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:

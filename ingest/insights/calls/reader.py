@@ -101,17 +101,19 @@ class CallReader:
         by_handler: bool = False,
         step_ms: int = 0,
         only_latency: bool = False,
+        histograms_for: Selection | None = None,
     ) -> QueryResult[Summaries]:
         """Return the calls of a selection by the labels ``by`` and by step, with ``measures`` and their histogram.
 
         A ``step_ms`` of 0 makes the whole range one step. With ``only_latency``, histograms leave out streams and
-        health checks.
+        health checks. ``histograms_for`` restricts them to a part of the selection.
         """
         log, kinds, types = QueryLog(), self.kinds(sel), summary_types(measures)
         group_by, step_ms = tuple(dict.fromkeys((*by, *HANDLER_LABELS * by_handler))), step_ms or _length_ms(sel)
         # Without a matcher on sample labels, sources can use the totals of whole profiles.
         finished = _finished(sel) if any(MEASURE_TABLE[measure].backlog_type for measure in measures) else sel
-        timed = replace(sel, matchers=(*sel.matchers, *kinds.with_latency)) if only_latency else sel
+        timed = histograms_for or sel
+        timed = replace(timed, matchers=(*timed.matchers, *kinds.with_latency)) if only_latency else timed
         sums, buckets = self._querier.both(
             lambda: log.value(totals_by_type(self._querier, finished, types, step_ms, group_by)),
             lambda: log.value(totals_by_type(self._querier, timed, _BUCKETS, step_ms, group_by, by_leaf=True)),

@@ -49,7 +49,8 @@ def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -
 
 def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
     querier, value = reader.querier, reader.log.value
-    names, of_samples = value(querier.label_names(sel)), value(querier.label_values(sel, LABEL_SAMPLE_LABELS))
+    names = value(querier.label_names(sel))
+    of_samples = value(querier.label_values(sel, LABEL_SAMPLE_LABELS)) if LABEL_SAMPLE_LABELS in names else ()
     sent = value(querier.totals(sel, MS_PER_SECOND, process_label_names(names, of_samples)))
     starts = np.searchsorted(sent.group, np.arange(len(sent.groups) + 1)).tolist()
     uploads: dict[str, _Uploads] = defaultdict(dict)

@@ -123,7 +123,7 @@ class ServiceSummary:
     @property
     def calls_per_second(self) -> float | None:
         """The rate of all releases together. None without call counts, or if the service ran only briefly."""
-        return self._per_ms(self.summary("").calls * MS_PER_SECOND) or None
+        return self._per_ms(sum(summary.calls for summary in self.calls.values()) * MS_PER_SECOND) or None
 
     @property
     def cores(self) -> float | None:
@@ -169,15 +169,23 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
 
 
 def with_calls(
-    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool
+    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool, release: str = ""
 ) -> list[ServiceSummary]:
-    """Add their calls to services. Measures other than failures are read only ``by_handler``."""
+    """Add their calls to services. Measures other than failures are read only ``by_handler``.
+
+    With a ``release``, the others get no histograms, which are most of the work if there are many releases.
+    """
     measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
     measures = list({measure: None for service in services for measure in service.types.measured(measures)})
     calls: dict[str, dict[CallGroup, CallSummary]] = defaultdict(dict)
     if any(CALLS in service.types.every for service in services):
         read = reader.calls.summaries(
-            sel, measures, by=reader.by_release, by_handler=by_handler, only_latency=not by_handler
+            sel,
+            measures,
+            by=reader.by_release,
+            by_handler=by_handler,
+            only_latency=not by_handler,
+            histograms_for=reader.of_release(sel, release),
         )
         for (group, _), summary in reader.log.value(read).items():
             calls[group.values[0]][group] = summary

@@ -6,7 +6,10 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypeVar
+from typing import Any, TypeVar
+
+import numpy as np
+import pyarrow as pa
 
 from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.sample_groups import SampleGroups
@@ -21,7 +24,7 @@ class SampleCache:
     """A thread-safe LRU cache of decoded row groups, shared by all blocks. Span and trace ids are not cached.
 
     The size limit is enforced on every insertion, so even a query that reads many blocks cannot exceed it. Columns are
-    copied, because they are views of Arrow buffers that may be larger. Callers must not modify them.
+    stored in the narrowest type that fits, which takes about a third of the memory. Callers must not modify them.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -32,21 +35,11 @@ class SampleCache:
 
     def samples(self, block: str, group: int, read: Callable[[], RowGroupSamples]) -> RowGroupSamples:
         """Return the samples of a row group, from ``read`` unless they are cached. ``block`` is the block's ULID."""
-
-        def copied() -> RowGroupSamples:
-            found = read()
-            return replace(found, node=found.node.copy(), value=found.value.copy())
-
-        return self._entry(block, group, RowGroupSamples, copied)
+        return self._entry((block, group, RowGroupSamples), read, {"node": np.uint32, "value": np.int64})
 
     def sample_groups(self, block: str, group: int, read: Callable[[], SampleGroups]) -> SampleGroups:
         """Like :meth:`samples`, for the division of the samples by labels."""
-
-        def copied() -> SampleGroups:
-            found = read()
-            return replace(found, label_set=found.label_set.copy(), size=found.size.copy())
-
-        return self._entry(block, group, SampleGroups, copied)
+        return self._entry((block, group, SampleGroups), read, {"label_set": np.uint32, "size": np.uint32})
 
     def evict(self, block: str) -> None:
         """Drop all samples of the block with this ULID."""
@@ -54,17 +47,18 @@ class SampleCache:
             for key in [key for key in self._groups if key[0] == block]:
                 self.memory_bytes -= _size_bytes(self._groups.pop(key))
 
-    def _entry(self, block: str, group: int, kind: type[_Entry], read: Callable[[], _Entry]) -> _Entry:
-        key = block, group, kind
+    def _entry(self, key: tuple[str, int, type[_Entry]], read: Callable[[], _Entry], types: dict[str, type]) -> _Entry:
         with self._lock:
-            if isinstance(cached := self._groups.get(key), kind):
+            if (cached := self._groups.get(key)) is not None:
                 self._groups.move_to_end(key)
-                return cached
+        if isinstance(cached, key[2]):
+            return replace(cached, **{name: _widened(getattr(cached, name), kind) for name, kind in types.items()})
         found = read()
+        narrow = replace(found, **{name: _narrowed(getattr(found, name)) for name in types})
         with self._lock:
-            if key not in self._groups and _size_bytes(found) <= self._max_bytes:
-                self._groups[key] = found
-                self.memory_bytes += _size_bytes(found)
+            if key not in self._groups and _size_bytes(narrow) <= self._max_bytes:
+                self._groups[key] = narrow
+                self.memory_bytes += _size_bytes(narrow)
             while self.memory_bytes > self._max_bytes:
                 self.memory_bytes -= _size_bytes(self._groups.popitem(last=False)[1])
         return found
@@ -72,3 +66,18 @@ class SampleCache:
 
 def _size_bytes(entry: RowGroupSamples | SampleGroups) -> int:
     return entry.memory_bytes + _ENTRY_BYTES
+
+
+def _narrowed(column: Any) -> Any:
+    """Always copy, because the column is a view of an Arrow buffer that may be larger."""
+    bits = int(np.bitwise_or.reduce(column))
+    return column.astype(np.min_scalar_type(bits) if 0 <= bits < 2**32 else column.dtype)
+
+
+def _widened(column: Any, kind: type) -> Any:
+    """Arrow's pool reuses memory. ``malloc`` would map new pages, whose faults cost more than the copy."""
+    if column.dtype == kind:
+        return column
+    wide: Any = np.frombuffer(pa.allocate_buffer(len(column) * np.dtype(kind).itemsize), kind)
+    wide[:] = column
+    return wide

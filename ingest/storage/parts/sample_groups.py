@@ -37,10 +37,14 @@ class SampleGroups:
     def interleaved(cls, pieces: Sequence[tuple[I64, SampleGroups]]) -> SampleGroups:
         """Combine at least one piece. Each piece comes with the positions of its rows in the result."""
         positions = np.concatenate([at for at, _ in pieces])
-        joined = cls(
-            offsets_of(np.concatenate([one.counts for _, one in pieces])),
-            np.concatenate([one.label_set for _, one in pieces]),
-            np.concatenate([one.size for _, one in pieces]),
+        joined = (
+            pieces[0][1]
+            if len(pieces) == 1
+            else cls(
+                offsets_of(np.concatenate([one.counts for _, one in pieces])),
+                np.concatenate([one.label_set for _, one in pieces]),
+                np.concatenate([one.size for _, one in pieces]),
+            )
         )
         return joined if (positions[1:] > positions[:-1]).all() else joined.take(np.argsort(positions))
 

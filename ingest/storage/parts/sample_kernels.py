@@ -109,6 +109,49 @@ def label_set_totals(
 
 
 @kernel
+def class_totals(
+    node: U32, value: I64, offset: I64, count: I64, row: I64, cell: I64, offsets: I64, label_set: U32, size: U32,
+    class_of: I64,
+) -> tuple[I64, int]:  # fmt: skip
+    """Like :func:`label_set_totals`, by node and by the class of the label set. Sets of class -1 are skipped.
+
+    Returns int64[4, n] with cell, class, node and total, and the number of groups, or -1 if one extends beyond its row.
+    """
+    head, following = np.full(cell.max() + 1, -1, np.int64), np.empty(len(row), np.int64)
+    low, high = np.int64(2**32), np.int64(0)
+    for i in range(len(row)):
+        following[i], head[cell[row[i]]] = head[cell[row[i]]], i
+        for j in range(offset[i], offset[i] + count[i]):
+            low, high = min(low, np.int64(node[j])), max(high, np.int64(node[j]))
+    # A hash table of the current cell's entries, which is at most half full.
+    nodes, mask = max(0, int(high - low + 1)), 1
+    while mask < 2 * min(count.sum(), nodes * (class_of.max() + 1)):
+        mask = 2 * mask + 1
+    found, entry = np.empty((count.sum(), 4), np.int64), np.full(mask + 1, -1, np.int32)
+    groups = used = 0
+    for current in range(len(head)):
+        first, at = used, head[current]
+        while at >= 0:
+            end = offset[at]
+            for group in range(offsets[row[at]], offsets[row[at] + 1]):
+                start, end, own = end, end + size[group], class_of[label_set[group]]
+                if end > offset[at] + count[at]:
+                    return found[:0].T.copy(), -1
+                groups += own >= 0
+                for j in range(start, end if own >= 0 else start):
+                    slot = ((own * nodes + node[j]) * 0x1E3779B97F4A7C15 >> 32) & mask
+                    while entry[slot] >= first and (found[entry[slot], 1] != own or found[entry[slot], 2] != node[j]):
+                        slot = (slot + 1) & mask
+                    if entry[slot] < first:
+                        found[used, 0], found[used, 1], found[used, 2], found[used, 3] = current, own, node[j], 0
+                        entry[slot] = used
+                        used += 1
+                    found[entry[slot], 3] += value[j]
+            at = following[at]
+    return found[:used].T.copy(), groups
+
+
+@kernel
 def split_groups(offsets: I64, label_set: U32, size: U32, row_series: U32, is_wanted: Any) -> tuple[I64, I64]:
     """List the sample groups whose label set ``is_wanted``. The rows of a series must be adjacent.
 
@@ -193,6 +236,7 @@ def warm_up() -> None:
     add_selected(u32, i64, mask, zero, i64, zero.copy(), mask)
     cell_totals(u32, i64, zero, i64, zero)
     label_set_totals(i64, zero, i64, zero, zero, np.arange(2), u32, u32, mask)
+    class_totals(u32, i64, zero, i64, zero, zero, np.arange(2), u32, u32, zero)
     split_groups(np.arange(2), u32, u32, u32, mask)
     match_traces(np.zeros((1, 2), np.uint64), np.zeros((1, 2), np.uint64))
     row_totals(u32, i64, mask, mask, zero, i64, zero, zero.copy())

@@ -45,11 +45,17 @@ class Totals:
             for run in part.runs(row_index, False, False)
         ]
         cell, node, total = np.concatenate([np.zeros((3, 0), np.int64), *found], axis=1)
+        return cls.of_nodes(groups, group[member][cell], step[member][cell], part, node, total)
+
+    @classmethod
+    def of_nodes(
+        cls, groups: Sequence[Labels], group: I64, step: I64, part: SampleSource, node: I64, total: I64
+    ) -> Totals:
+        """Sum the totals of a part's stacks by their innermost function."""
         nodes, of_entry = distinct(node)
         profile, numbers = merged_by_name(part, nodes, np.ones_like(nodes))
         names, named = [*function_names(profile.symbols), ""], numbers[of_entry]
         used, leaf = distinct(np.where(named, profile.symbols.node_location[named], len(names) - 1))
-        group, step = group[member][cell], step[member][cell]
         return cls(groups, [names[one] for one in used.tolist()], *sum_by((group, step, leaf), total))
 
     @classmethod
