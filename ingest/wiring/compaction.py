@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -31,6 +30,7 @@ from ingest.maintenance.compaction.ports import CompactionDatabaseError, Merger
 from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.maintenance.compaction.worker import Compactor, DiskFullError, JobResult, Scratch
 from ingest.maintenance.sums.service import SumMaintenance
+from ingest.maintenance.sums.turns import CompactionTurns
 from ingest.storage.merge.bounds import BOUNDS, bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
@@ -85,14 +85,9 @@ def get_sum_maintenance() -> SumMaintenance:
     )
 
 
-def _job_slots() -> threading.Semaphore:
-    """An update of sums needs as much memory as a compaction job, so it counts as one in this process."""
-    return once("compaction_slots", lambda: threading.Semaphore(settings.INGEST.compaction_jobs))
-
-
 @contextmanager
 def _sum_scratch() -> Iterator[Path]:
-    with _job_slots():
+    with once("compaction_turns", CompactionTurns).update():
         lock, folder = claim_folder(settings.INGEST.data_dir / "summing")
         try:
             shutil.rmtree(folder, ignore_errors=True)
@@ -111,7 +106,7 @@ def _new_ulid() -> str:
 
 def _run(job: int) -> JobResult | None:
     """Run a job. Return None if it cannot be claimed."""
-    with _job_slots():
+    with once("compaction_turns", CompactionTurns).job():
         return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
 
 

@@ -227,7 +227,7 @@ class RedisSources:
             slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
             fanout.keep(slices[-1].request_name, one)
             if one.op not in LIGHT:
-                fanout.blocks[label] = len(one.blocks)
+                fanout.blocks[label] = len(one.sums or one.blocks)
         if fanout.blocks:
             current().begin(sum(fanout.blocks.values()))
         fanout.unsent += [

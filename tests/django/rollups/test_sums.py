@@ -15,6 +15,7 @@ from django.conf import settings
 
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.maintenance.compaction.worker import Compactor
 from ingest.maintenance.sums import builder
 from ingest.maintenance.sums.service import GRACE_MS, LEASE_MS
@@ -151,7 +152,8 @@ def test_sums_are_removed_with_their_profiles_even_without_compaction(site: Site
 
 
 @pytest.mark.slow
-def test_damaged_or_missing_sums_are_not_used_and_are_rebuilt(site: Site) -> None:
+def test_damaged_or_missing_sums_are_not_used_and_are_rebuilt(site: Site, tmp_path: Path) -> None:
+    site.deployment.network._blocks = BlockCache(blocks_bucket(), None, tmp_path / "copies", 1 << 30)  # as with S3
     site.settle()
     first, second = site.files("profiles.parquet")
     first.write_bytes(bytes(200) + first.read_bytes()[200:])

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.stacks.columns import no_traces
 from ingest.storage.block import schema, writer
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
+from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.block.sample_cache import SampleCache
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -58,3 +61,12 @@ def test_the_file_is_read_again_only_after_the_block_is_evicted(directories: lis
     assert cache.memory_bytes == 0
     with pytest.raises(BlockDamagedError):
         total(block)
+
+
+@pytest.mark.parametrize("value", [255, 256, 2**16, 2**32 - 1, 2**32, 2**63 - 1, -1])
+def test_a_cached_column_has_the_same_values_and_type(value: int) -> None:
+    columns = np.array([1, value % 2**32], np.uint32), np.array([1, value], np.int64)
+    cache, reads = SampleCache(1 << 20), [RowGroupSamples(np.arange(3), *columns, np.zeros(0, np.uint64), no_traces())]
+    for samples in (cache.samples("block", 0, reads.pop) for _ in range(2)):
+        for found, expected in zip((samples.node, samples.value), columns, strict=True):
+            np.testing.assert_array_equal(found, expected, strict=True)
