@@ -226,13 +226,15 @@ def _options(arguments: dict[str, Any]) -> Options:
 
 
 def _left_over_ingesters(ingesters: int) -> tuple[str, ...]:
-    """Return the ingesters with higher numbers that have a folder here, and have not left the roster."""
+    """Return the ingesters with higher numbers that have a folder here, unless all have left the roster."""
     names = (f"ingester-{number}" for number in range(ingesters, MAX_INGESTERS))
     disks = {name: disk for name in names if (disk := ReplicaFiles(settings.DATA_DIR / "ingesters" / name)).has_wal()}
     archived = NO_ROSTER
     with suppress(RingStoreError):  # a restored database may have members that left later
         archived = OrmRosterArchive(settings.RING.name).load() if disks else NO_ROSTER
-    return tuple(name for name, disk in disks.items() if not disk.has_left() or name in archived.members)
+    if all(disk.has_left() and name not in archived.members for name, disk in disks.items()):
+        return ()
+    return tuple(sorted(disks, key=lambda name: disks[name].has_left()))  # an old copy of the roster may restore these
 
 
 def _placement_warnings(options: Options) -> list[str]:

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from ingest.ingester.replica_files import ReplicaFiles
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
@@ -132,3 +133,24 @@ def test_a_single_ingester_survives_a_lost_wal_folder_and_a_restored_disk(scenar
     scenario.replace_disk("ingester-0", backup)
     scenario.push()
     scenario.wait_until_ok()
+
+
+def test_up_retires_a_left_over_ingester_but_never_forgets_one_whose_folder_is_missing(
+    scenario: Scenario, tmp_path: Path
+) -> None:
+    scenario.start("--ingesters=2", "--zones=1", "--replication-factor=1")
+    scenario.cluster.wait_until_whole(2)
+    scenario.push_without("ingester-0")
+    copy = ReplicaFiles(scenario.directory("ingester-0"))
+    wait_for(lambda: bool(copy.load()[0].members["ingester-1"].replications), WAIT_SECONDS, "the roster is copied")
+    scenario.cluster.kill_everything()
+    unmounted = scenario.directory("ingester-1").rename(tmp_path / "unmounted")
+    for _ in range(2):
+        scenario.start(*SINGLE)
+        assert scenario.ring()["absent"] == [{"id": "ingester-1", "zone": "zone-a"}]
+        assert not scenario.queries_succeed()
+        assert scenario.cluster.stop() == 0
+    unmounted.rename(scenario.directory("ingester-1"))
+    scenario.start(*SINGLE)
+    scenario.wait_until_ok()
+    wait_for(lambda: "ingester-1 is retired" in scenario.cluster.log(), WAIT_SECONDS, "up reports the retirement")

@@ -8,12 +8,24 @@ import numpy as np
 import pytest
 
 from ring.core.quorum import KeyTracker
+from ring.core.replication import quorum_set
+from ring.core.roster import NO_ROSTER
+from ring.replica import Replica
 from tests.support.ring.simulation.history import InvariantError, RingSimulation
 from tests.support.ring.simulation.operations import simulation_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 HISTORIES, HISTORIES_PER_TEST = 1000, 100
+
+LEAVE = Replica.leave
+
+
+def leave_without_a_copy(replica: Replica) -> None:
+    LEAVE(replica)
+    replica._disk.save_roster(NO_ROSTER)
+    replica._archive.roster = NO_ROSTER
+
 
 #: The function that each bug replaces, and its replacement.
 BUGS = {
@@ -28,6 +40,15 @@ BUGS = {
         lambda roster, name: roster.without(name),
     ),
     "a changed zone is ignored": ("ring.core.roster.Roster.with_position", lambda roster, *_: roster),
+    "leaving erases the last copy of the roster": ("ring.replica.Replica.leave", leave_without_a_copy),
+    "substitutes raise the write quorum": (
+        "ring.core.hashring.quorum_set",
+        lambda walked, healthy, factor, has_zones: quorum_set(walked, healthy, max(factor, len(walked)), has_zones),
+    ),
+    "a shard has no substitute for a leaver": ("ring.core.lifecycle._with_bypass", lambda entry, *_: entry),
+    "a dead lease ends a process": ("ring.lease.LeaseHolder.is_renewal_of", lambda *_: True),
+    "a lost zone starts no upload": ("ring.replica.Replica._watch_peers", lambda *_: None),
+    "a query trusts an outdated Redis": ("ring.client.RingClient._reject_outdated", lambda *_: None),
     "one ack is a quorum": ("ingest.distributor.batcher.KeyTracker", lambda size, _: KeyTracker(size, size - 1)),
     "divergent replicas are all counted": (
         "ingest.querier.plan._first_claims",

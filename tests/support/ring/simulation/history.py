@@ -2,7 +2,8 @@
 
 Invariants:
 
-1. A successful query has every acknowledged profile of which a copy still exists, exactly once.
+1. A successful query has every acknowledged profile of which a copy still exists, exactly once. So the roster
+   loses no member that has data.
 2. Losing the disk of an ingester that "can be taken down" loses nothing.
 3. One process serves under each name, and a clone does not end an ingester that reaches Redis. Nothing else ends one.
 4. After the faults, health returns to ``ok`` without an operator. Queries then survive the loss of any ingester.
@@ -244,13 +245,24 @@ class RingSimulation:
             self.unreported_losses.add(machine.name)
         self._start_anew(witness)
 
-    def stop_cluster(self, _: Machine) -> None:
-        """Stop the running ingesters in order, and then Redis. Some machines stay off."""
+    def stop_cluster(self, machine: Machine) -> None:
+        """Stop the running ingesters in order, and then Redis. One may have crashed, and some machines stay off."""
+        if self.rng.random() < 0.5:
+            self.kill(machine)
         if witness := self._witness():
             for process in sorted(self._processes(), key=lambda process: process.machine is witness):
                 if process.is_open:
                     process.stop(flushes=True)
+            known = {name for name, member in self.redis.content.roster.members.items() if member.replications}
             self._start_anew(witness)
+            self._tick()
+            if any(process.is_reachable and not process.replica.why_not_reading() for process in self._processes()):
+                lost = sorted(known - self.redis.content.roster.members.keys())
+                self._check(not lost, f"the roster has lost {lost}")
+            for web in self.webs:
+                web.refresh()
+            if not self._is_querying:
+                self.query()
 
     def _start_anew(self, witness: Machine) -> None:
         """Start with an empty Redis. ``witness`` has a current roster, and is needed if the database has none."""

@@ -10,9 +10,11 @@ import pytest
 from ring.core import lifecycle
 from ring.core.desc import Instance, RingDesc
 from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveTokens, Step, View
-from ring.core.states import InstanceState
+from ring.core.states import WRITE, InstanceState
+from ring.core.tenant_shards import read_shard, write_shard
+from ring.entry import decode_entry, encode_entry
 from tests.support.ring.invariants import broken_invariants
-from tests.support.ring.rings import NOW_MS, instance
+from tests.support.ring.rings import NOW_MS, instance, snapshot
 
 RNG = random.Random(1)
 A, P, J, L = InstanceState.ACTIVE, InstanceState.PENDING, InstanceState.JOINING, InstanceState.LEAVING
@@ -223,6 +225,24 @@ class TestHeartbeat:
 
 
 class TestLeave:
+    def test_a_shards_substitute_is_read_during_and_after_a_restart(self) -> None:
+        entry, other = mine((1, 2, 3, 2**32 - 1), "A", registered_ms=1), instance("other", (4,), registered_ms=1)
+
+        def shards(own: Instance, since_ms: int) -> tuple[tuple[str, ...], set[str]]:
+            written = write_shard(snapshot([own, other], 1), "tenant", 1).replica_sets([9], WRITE, NOW_MS)[0]
+            as_in_0_11 = snapshot([replace(own, is_bypassed=False), other], 1)
+            return written.ids, set(read_shard(as_in_0_11, "tenant", 1, since_ms).topology.ids)
+
+        assert shards(entry, 2) == (("me",), {"me"})
+        leaving = lifecycle.leave(Membership(plan(), entry), entry, NOW_MS - 1000).membership.entry
+        assert shards(leaving, NOW_MS - 1000) == (("other",), {"me", "other"})
+        assert len(read_shard(snapshot([leaving, other], 1), "tenant", 1, NOW_MS)) == 2
+        returned = lifecycle.start(plan(), view(leaving, other), (), 0, RNG).membership.entry
+        assert shards(returned, NOW_MS) == (("me",), {"me", "other"})
+        assert shards(returned, NOW_MS + 1) == (("me",), {"me"})
+        assert returned.read_only_changed_ms == 0
+        assert decode_entry("me", encode_entry(leaving), leaving.heartbeat_ms) == leaving
+
     def test_active_instance_announces_leaving_and_keeps_its_tokens(self) -> None:
         before = TestHeartbeat().active()
         step = lifecycle.leave(before, before.entry, NOW_MS)
