@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
+.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate mutants replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -131,6 +131,12 @@ model: kernels  ## Compare every reader with a reference model on real processes
 
 simulate: $(VENV)/dev.stamp  ## Play 10 000 simulated histories of cluster faults, or ARGS="--seed 7 --histories 1"
 	$(BIN)/python -m tests.soak.simulation $(ARGS)
+
+mutants: $(VENV)/dev.stamp  ## Run mutation tests of the ring and the query plan, or ARGS="'ring.lease.*'"
+	$(BIN)/python -m pip install --quiet mutmut==3.10.0
+	rm -rf build/mutants
+	PYTHONDONTWRITEBYTECODE= $(BIN)/mutmut run $(ARGS)
+	$(BIN)/mutmut results
 
 replay: $(VENV)/dev.stamp  ## Replay a log of 1 GiB and compare its memory with what came before, or ARGS="--bytes 4GiB"
 	$(BIN)/python -m tests.soak.replay $(ARGS)
