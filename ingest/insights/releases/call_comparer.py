@@ -146,6 +146,11 @@ class CallComparer:
         """Return a function's estimated CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
         return self._sampled_cpu(function) * self._cpu_scales
 
+    @cached_property
+    def profiles(self) -> Sequence[StackProfile]:
+        """All CPU stacks of both sides, with their files."""
+        return self._merged(self._selections)
+
     def has_few_samples(self, site: CallSite) -> bool:
         """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
         return has_few_samples(self._querier, self._selections[1], site)

@@ -39,6 +39,7 @@ class ProfileReceiver(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _PushHandler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.samples: list[ReceivedSample] = []
+        self.bodies: list[bytes] = []
         self.texts: set[str] = set()  #: every string of every profile, and the values of series labels
         self.max_body_bytes = sys.maxsize  #: a larger request gets 413, as from a proxy
 
@@ -73,6 +74,13 @@ class ProfileReceiver(ThreadingHTTPServer):
         """Return the CPU time of a function and its callees."""
         return self.total("cpu", function, **labels) / 1e9
 
+    def estimated_cpu_seconds(self, function: str, **labels: str) -> float:
+        """Like :meth:`cpu_seconds`, as the line table estimates it for the route or task that ``labels`` select."""
+        measured_ns = self.total("cpu", **labels)
+        excess_ns = self.total("surplus", "[surplus]", **labels) - self.total("cpu", "[between samples]", **labels)
+        weight_ns = self.total("cpu", function, **labels) + self.total("surplus", function, **labels)
+        return weight_ns and weight_ns * measured_ns / (measured_ns + excess_ns) / 1e9
+
 
 class _PushHandler(BaseHTTPRequestHandler):
     server: ProfileReceiver
@@ -82,6 +90,7 @@ class _PushHandler(BaseHTTPRequestHandler):
         if len(body) > self.server.max_body_bytes:
             self.send_error(413)
             return
+        self.server.bodies.append(body)
         request = push_pb2.PushRequest.FromString(_plain(body))
         for series in request.series:
             self.server.texts.update(label.value for label in series.labels)

@@ -1,4 +1,4 @@
-"""Fixed scenarios for the error rates of verdicts. Uploads are simulated; storage, queries and the gate are real.
+"""Fixed scenarios for the error rates of verdicts. Most uploads are simulated; storage, queries and gate are real.
 
 Each side runs on a machine of its own speed, which drifts and affects the routes unevenly, under a changing mix of
 requests. Every head of a scenario is compared with several baselines, so the trials are not independent.
@@ -22,6 +22,7 @@ from ingest.querier.service import Querier
 from ingest.storage.head.head import Head
 from tests.support.comparing.requests import FULL_RATE_MS, View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
+from tests.support.comparing.upgrades import JINJA, REQUESTS, RecordedScript
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import MemorySources
 
@@ -124,8 +125,9 @@ _N_PLUS_1, _ERROR = replace(_QUERY, function="row", line=13, queries=20), Work("
 _IMPORT = Work("<module>", 2, 900, library="_find_and_load")
 _MOVED = (_QUERY, Work("cart", 10, 4), Work("cart", 10, 8, library="encode"), _CART.work[2])
 
+Release = Site | Script | RecordedScript
 #: The baseline and the head of each scenario.
-Releases = Mapping[str, tuple[Site, Site] | tuple[Script, Script]]
+Releases = Mapping[str, tuple[Release, Release]]
 HARMLESS: Releases = {
     "same code": (_SITE, _SITE),
     "same code, one route": (_SINGLE, _SINGLE),
@@ -149,6 +151,9 @@ HARMLESS: Releases = {
         Script(12),
         Script(12, (("parse", 0.05), ("check", 0.05), ("resolve", 0.1), ("write", 0.05))),
     ),
+    "recorded: requests 2.31.0 to 2.32.5, which moves an import": (REQUESTS["2.31.0"], REQUESTS["2.32.5"]),
+    "recorded: requests 2.32.5 to 2.31.0": (REQUESTS["2.32.5"], REQUESTS["2.31.0"]),
+    "recorded: Jinja 3.0.3 to 3.1.6": (JINJA["3.0.3"], JINJA["3.1.6"]),
 }
 REGRESSIONS: Releases = {
     "a route +20 % CPU": (_SITE, _SITE.times(1.2)),
@@ -178,6 +183,7 @@ REGRESSIONS: Releases = {
     "a script +50 % CPU, 12 runs": (Script(12), Script(12, factor=1.5)),
     "a script with a new function, +25 %": (Script(12), Script(12, (*Script.cpu_seconds, ("resolve", 0.0625)))),
     "a script that waits 1 s, 4 runs, no thread states": (Script(4), Script(4, wait_seconds=1)),
+    "recorded: requests 2.31.0 to 2.32.3, which loads certificates": (REQUESTS["2.31.0"], REQUESTS["2.32.3"]),
 }
 #: The factor on the durations of one of four hosts, and the calls per second of each.
 HOSTS = {"equal hosts": (1, 0.5), "equal hosts, few calls": (1, 0.1), "a host that takes twice as long": (2, 0.5)}
@@ -205,7 +211,7 @@ def scores(seeds: range) -> Iterator[Score]:
         yield Score(name, factor == 1, alarms, len(pairs))
 
 
-def releases(base: Site | Script, head: Site | Script, base_seed: int, head_seed: int) -> Querier:
+def releases(base: Release, head: Release, base_seed: int, head_seed: int) -> Querier:
     """Return a querier of the releases ``base`` and ``head``."""
     return MemorySources({"a": _stored(base, "base", base_seed), "b": _stored(head, "head", head_seed)}).querier()
 
@@ -234,10 +240,13 @@ def names_host(querier: Querier) -> bool:
 
 
 @lru_cache(maxsize=256)
-def _stored(release: Site | Script, version: str, seed: int) -> Head:
+def _stored(release: Release, version: str, seed: int) -> Head:
     rng = Random(f"{release} {version} {seed}")
     if isinstance(release, Site):
         release.record(traffic := Traffic(rng=rng), version=version)
+        return traffic.head()
+    if isinstance(release, RecordedScript):
+        release.replay(traffic := Traffic(), rng, version=version)
         return traffic.head()
     process = SimulatedProcess((("process", "0"), ("service_name", "shop"), ("version", version)))
     machine = release.factor * rng.lognormvariate(0, _MACHINE)

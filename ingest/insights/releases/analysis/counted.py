@@ -25,6 +25,7 @@ from ingest.insights.releases.analysis.comparison import (
     verdict_of,
 )
 from ingest.insights.releases.analysis.cpu_time import shared_change
+from ingest.insights.releases.analysis.moved_imports import moved_import_share
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
@@ -40,6 +41,7 @@ from ingest.insights.releases.analysis.thresholds import (
 )
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, CallSite
+from ingest.profiles.stacks.columns import StackProfile
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
 _MAX_CHECKED: Final = 3
@@ -78,6 +80,10 @@ class FunctionSource(Protocol):
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
         """Return the CPU time that one stack stands for on each side. Without handlers, that outside calls."""
 
+    @property
+    def profiles(self) -> Sequence[StackProfile]:
+        """All CPU stacks of both sides, with their files."""
+
     def has_few_samples(self, site: CallSite) -> bool:
         """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
 
@@ -102,6 +108,8 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
         return found
     cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
     causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
+    if calls.scripts:  # a server's imports are a small part of its time
+        causes = [cause for cause in causes if not _has_taken_over_imports(cause, source)]
     if cpu is not None and calls.changes is not None:
         checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
         causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
@@ -130,6 +138,11 @@ def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
     # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
     is_contradicted = bool(cpu_signs) and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
     return not (one.is_relocated or is_contradicted)
+
+
+def _has_taken_over_imports(change: FunctionChange, source: FunctionSource) -> bool:
+    smaller, larger = source.profiles[:: 1 if change.code_points > 0 else -1]
+    return 100 * moved_import_share(change.function, smaller, larger) >= MAJORITY * abs(change.code_points)
 
 
 def _shows_in_handler(function: FunctionChange, calls: CallComparison) -> bool:
