@@ -21,6 +21,11 @@ from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
+_SAMPLE_COUNT = re.compile(r"\b(?:process_cpu|wall):samples\b")
+_SAMPLES_WARNING = (
+    "Sample counts are not proportional to time if the sample rate varies, as it does under phlare run. "
+    "Use --type cpu or --type wall."
+)
 _WALL_TYPE = "wall:wall:nanoseconds:wall:nanoseconds"
 #: Matches a selector for the calls of a route or task.
 _OF_CALLS = re.compile(r"[{,]\s*(route|task)\s*=")
@@ -74,10 +79,13 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
     The default type is CPU time. For a route or task that mostly waits, the table shows wall time instead.
     """
     server = context.server()
+    parameters = dict(chosen.parameters(server))
+    if _SAMPLE_COUNT.search(f"{parameters.get('profile_type', '')} {chosen.selector}"):
+        click.echo(_SAMPLES_WARNING, err=True)
     if per_call:
-        top_per_call(server, dict(chosen.parameters(server)), limit, context.as_json)
+        top_per_call(server, parameters, limit, context.as_json)
         return
-    parameters = dict(chosen.parameters(server), limit=str(limit))
+    parameters["limit"] = str(limit)
     if context.as_json:  # scripts rely on the default type, and look functions up by their plain names
         print_json(server.get("/api/v1/top", list(parameters.items())))
         return

@@ -18,7 +18,7 @@ import { offerOrigins, originsNotices, showCodeSwitch, sourceNote } from './orig
 import { $, MAX_LISTED, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { poll } from './poller.js';
-import { listTypes } from './profile_types.js';
+import { listTypes, samplesNotice } from './profile_types.js';
 import { RangePicker } from './range_picker.js';
 import { firstWithData } from './recent_data.js';
 import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
@@ -305,7 +305,7 @@ function showGraph(response) {
   $('facts').textContent = panel.facts();
   showChoiceNotices();
   const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
-  setNotices('facts', [hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  setNotices('facts', [samplesNotice(state.values.type), hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
 function hiddenNotice(response) {

@@ -12,7 +12,7 @@ const TITLES = new Map(Object.entries({
   'calls:calls': 'Requests and tasks (count)', 'calls:duration': 'Requests and tasks (duration)',
   'call_failures:failures': 'Failed calls', 'call_durations:calls': 'Duration histogram (calls)', 'call_durations:duration': 'Duration histogram (time)', 'call_samples:calls': 'Recorded calls (count)',
   'call_samples:wall': 'Recorded calls (wall time)', 'call_samples:cpu': 'Recorded calls (CPU)',
-  'profiler_cost:used': 'Cost of the profiler',
+  'profiler_cost:used': 'Cost of the profiler', 'sampling_surplus:surplus': 'Sampled CPU beyond the measured time',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'call_queue:queued': 'Queued calls', 'call_queue:wait': 'Time in the queue',
   'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',
@@ -22,12 +22,18 @@ const TITLES = new Map(Object.entries({
   'call_outcomes:outcomes': 'Calls by status', 'destination_outcomes:attempts': 'Attempts by server and status', 'tasks_sent:sent': 'Sent tasks', 'tasks_sent:delayed': 'Sent tasks (delayed)',
 }));
 /** Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums mean nothing. */
-const INTERNAL = /^(calls|call_(?!failures)\w+|destination_outcomes|tasks_sent|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
+const INTERNAL = /^(calls|call_(?!failures)\w+|destination_outcomes|tasks_sent|sampling_surplus|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
 
 /** The plain name of a profile type, or its name, sample type and unit if it is not a well-known one. */
 export function typeTitle(id) {
   const [name, sample, unit] = id.split(':');
   return TITLES.get(`${name}:${sample}`) ?? `${name === sample ? name : `${name} · ${sample}`} (${unit})`;
+}
+
+/** A notice for a type that counts CPU or wall samples, or null. */
+export function samplesNotice(id) {
+  if (!/^(process_cpu|wall):samples:/.test(id)) return null;
+  return ['info', 'Sample counts are not proportional to time if the sample rate varies, as it does under phlare run. Select CPU or Wall time to compare functions.'];
 }
 
 /** Profile types with their labels. The ID is added where two types have the same name. @returns {{id: string, text: string}[]} */

@@ -2,7 +2,8 @@
 servers and queue workers at 10 % load are to what their handlers measure.
 
 Run as a script, with names of programs and services or without: one JSON line per figure. With the word ``crowded``,
-two busy processes per core compete with the program.
+two busy processes per core compete with the program. A service takes five minutes, because it is measured during its
+warm-up, and again once the budget for stacks applies.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+from phlareweb.agent.delivery.worker_groups import WARM_UP_SECONDS
 from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
 from tests.integration.agent.accuracy import KINDS, score, true_costs
@@ -56,11 +58,16 @@ def measure_program(kind: str) -> None:
 
 
 def measure_service(service: str) -> None:
-    """Print the largest error among the functions and routes of a service."""
-    with receiving() as receiver, tempfile.TemporaryDirectory() as folder:
-        shares = shown_shares(receiver, service, Path(folder), SECONDS, load=0.1)
-    note = ", ".join(f"{name} {share:.0%}" for name, share in shares.items())
-    show(f"{service}: largest error", 100 * max(abs(share - 1) for share in shares.values()), "%", "<= 10", note)
+    """Print the largest error among the functions and routes of a service, before and under the budget."""
+    for phase, skipped_seconds in (("warm-up", 0), ("steady state", sized(WARM_UP_SECONDS + 30, 1))):
+        with receiving() as receiver, tempfile.TemporaryDirectory() as folder:
+            shares = shown_shares(receiver, service, Path(folder), SECONDS, 0.1, skipped_seconds)
+        samples = receiver.total("samples", "compute", __name__="process_cpu")
+        unsampled = receiver.cpu_seconds("[not sampled]") / receiver.cpu_seconds()
+        note = ", ".join(f"{name} {share:.0%}" for name, share in shares.items())
+        note += f"; {samples} samples, {unsampled:.0%} stored without a stack"
+        error = 100 * max(abs(share - 1) for share in shares.values())
+        show(f"{service}, {phase}: largest error", error, "%", "" if skipped_seconds else "<= 10", note)
 
 
 def main() -> None:

@@ -106,7 +106,7 @@ def measure(cluster: Cluster, folder: Path, options: argparse.Namespace, checkou
         timeline = partial(query, "timeline", first, last, profile_type=CPU_TIME.id, step="1s")
         total_ns = _total(timeline())
         share = _total(timeline(function="[not sampled]")) / total_ns if total_ns else 1
-        show(f"{service}, {phase}: CPU time without a stack", 100 * share, "%", "<= 5")
+        show(f"{service}, {phase}: CPU time without a stack", 100 * share, "%")
     shown = int(query("flamegraph", began, ended, profile_type=CPU_TIME.id)["total"])
     show(f"{service}: CPU time, relative to the kernel's count before the exit", shown / 1e9 / program_seconds, "x")
     shown = int(query("flamegraph", last - 2 * UPLOAD_SECONDS, last, profile_type=_RESIDENT)["total"])

@@ -12,3 +12,9 @@ test('internal types are offered on request, or if one is selected', () => {
   assert.deepEqual(offeredTypes(all, INTERNAL[1], false), [...PLAIN, INTERNAL[1]]);
   assert.deepEqual(offeredTypes(all, PLAIN[0], true), all);
 });
+
+test('only the counts of CPU and wall samples get a warning', () => {
+  assert.match(samplesNotice('wall:samples:count:wall:nanoseconds')[1], /not proportional to time/);
+  assert.equal(samplesNotice('process_cpu:cpu:nanoseconds:cpu:nanoseconds'), null);
+  assert.equal(samplesNotice('running_calls:samples:count::'), null);
+});

@@ -37,9 +37,11 @@ Call = Callable[[str], object]
 
 
 def shown_shares(
-    receiver: ProfileReceiver, service: str, folder: Path, seconds: float, load: float
+    receiver: ProfileReceiver, service: str, folder: Path, seconds: float, load: float, skipped_seconds: float = 0
 ) -> dict[str, float]:
     """Run ``seconds`` of handlers at a share ``load`` of a core, then stop the service with SIGTERM.
+
+    Before that, the service runs for ``skipped_seconds``, and what it has uploaded by then does not count.
 
     Return shown divided by measured CPU time: for each function, and for each route or task. Asserts that the call
     counts are exact, so the ratio of a route also applies to its CPU time per call. The figure "per call" includes
@@ -52,30 +54,44 @@ def shown_shares(
     count = round(seconds / _REQUEST_SECONDS)
     serve = _web_server if service in WEB_SERVERS else _queue_worker
     with serve(receiver, service, costs) as call:
-        for _, handler in zip(range(count), cycle(("cart", "search"))):
-            call(handler)
+        handlers, sent = cycle(("cart", "search")), 0
+
+        def send() -> None:
+            call(next(handlers))
             time.sleep(_REQUEST_SECONDS * (1 / load - 1))
-        wait_for(lambda: costs.read_bytes().count(b"\n") >= count, 200, f"{service} has done its work")
+
+        end = time.monotonic() + skipped_seconds
+        while time.monotonic() < end:
+            send()
+            sent += 1
+        first_sample = len(receiver.samples) if skipped_seconds else 0
+        for _ in range(count):
+            send()
+        wait_for(lambda: costs.read_bytes().count(b"\n") >= sent + count, 200, f"{service} has done its work")
+    wait_for(lambda: receiver.total("calls") >= costs.read_bytes().count(b"\n"), 30, "all calls arrive")
+    skipped_calls = receiver.total("calls")
+    del receiver.samples[:first_sample]
+    skipped_calls -= receiver.total("calls")
 
     by_function: Counter[str] = Counter()
     by_handler: Counter[str] = Counter()
     calls: Counter[str] = Counter()
-    for handler, functions in map(json.loads, costs.read_text("utf-8").splitlines()):
+    for handler, functions in map(json.loads, costs.read_text("utf-8").splitlines()[skipped_calls:]):
         by_function.update(functions)
         by_handler[handler] += sum(functions.values())
         calls[handler] += 1
-    wait_for(lambda: receiver.total("calls") >= calls.total(), 30, "all calls arrive")
-    wait_for(lambda: receiver.cpu_seconds("compute") > 0.8 * by_function.total(), 30, "the CPU time arrives")
 
     by_route: Counter[str] = Counter()
-    for handler, true in map(json.loads, _route_costs(costs).read_text("utf-8").splitlines()):
+    for handler, true in map(json.loads, _route_costs(costs).read_text("utf-8").splitlines()[skipped_calls:]):
         by_route[handler] += true
 
-    shares = {function: receiver.cpu_seconds(function) / true for function, true in by_function.items()}
+    shares: dict[str, float] = dict.fromkeys(by_function, 0.0)
     for handler, true in by_handler.items():
         label, value = ("route", f"/{handler}") if service in WEB_SERVERS else ("task", f"measured.{handler}")
-        assert receiver.total("calls", **{label: value}) == calls[handler]
-        shares[value] = receiver.cpu_seconds("compute", **{label: value}) / true
+        assert skipped_calls or receiver.total("calls", **{label: value}) == calls[handler]
+        for function, function_seconds in by_function.items():
+            shares[function] += receiver.estimated_cpu_seconds(function, **{label: value}) / function_seconds
+        shares[value] = receiver.estimated_cpu_seconds("compute", **{label: value}) / true
         if service in WEB_SERVERS:
             shares[f"{value} per call"] = receiver.cpu_seconds(route=value) / by_route.get(handler, true)
     return shares
@@ -92,9 +108,7 @@ def _running(receiver: ProfileReceiver, command: Sequence[str], costs: Path, **v
         process = subprocess.Popen(
             [*receiver.phlare_run(), str(Path(sys.executable).with_name(command[0])), *command[1:]],
             cwd=PROGRAMS,
-            env=environment(
-                COSTS=str(costs), ROUTE_COSTS=str(_route_costs(costs)), PHLARE_AGENT_UPLOAD_SECONDS="1", **variables
-            ),
+            env=environment(COSTS=str(costs), ROUTE_COSTS=str(_route_costs(costs)), **variables),
             stdout=output,
             stderr=subprocess.STDOUT,
         )

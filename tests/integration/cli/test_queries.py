@@ -71,6 +71,13 @@ def test_top_has_the_same_total_as_the_tree_and_is_sorted(phlare: Run) -> None:
     assert "function" in phlare("top", CHECKOUT).stdout
 
 
+def test_top_warns_that_sample_counts_are_no_times(phlare: Run) -> None:
+    counts = phlare("top", CHECKOUT, "--type", "process_cpu:samples:count:cpu:nanoseconds")
+
+    assert "not proportional to time" in counts.stderr
+    assert "not proportional" not in phlare("top", CHECKOUT).stderr
+
+
 def test_the_type_can_be_given_inside_or_outside_the_selector(phlare: Run) -> None:
     now = int(time.time())
     fixed = ("--from", str(now - 7200), "--until", str(now - 120))  # a gauge's average depends on the range
