@@ -1,7 +1,7 @@
 // Which profile types the pages offer.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { offeredTypes } from '../phlare/profile_types.js';
+import { offeredTypes, samplesNotice } from '../phlare/profile_types.js';
 
 const PLAIN = ['wall:wall:nanoseconds::', 'sql:queries:count::', 'call_failures:failures:count::', 'process_deaths:deaths:count::'];
 const INTERNAL = ['call_durations:calls:count::', 'call_samples:wall:nanoseconds::', 'running_calls:samples:count::'];

@@ -69,13 +69,15 @@ def main():
                 times[profile.schema.name].update(
                     dict.fromkeys([None, *(frame[0] for frame in stack)], values[0] / 1e9)
                 )
-                samples += values[1] if profile.schema.name == "process_cpu" else 0
+                # On a busy machine, only the start of a call is sure to be thinned.
+                if profile.schema.name == "process_cpu" and "parse" in [frame[0] for frame in stack]:
+                    samples += values[1]
     cpu, cpu_seconds = times["process_cpu"] + times["sampling_surplus"], times["process_cpu"][None]
     scale = cpu_seconds / (cpu_seconds + cpu["[surplus]"] - cpu["[between samples]"])  # as in the server
     shown = {name: cpu[name] * scale for name in ("parse", "rebuild")}
     shown |= {name: times["wall"][name] for name in ("read_cache", "ask_backend")}
     true = sum((call.result() for call in calls), Counter())
-    print(json.dumps({"true": true, "shown": shown, "cpu_per_sample": cpu_seconds / samples}))
+    print(json.dumps({"true": true, "shown": shown, "cpu_per_sample": cpu["parse"] / samples}))
 
 
 if __name__ == "__main__":
