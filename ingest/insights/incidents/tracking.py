@@ -203,6 +203,9 @@ def _announced(incident: Incident) -> Incident:
     """Record what the message that is now due says."""
     current = [symptom for symptom in incident.symptoms if not symptom.is_over]
     harm = max(incident.announced_harm or Harm.MILD, *(symptom.harm for symptom in current))
+    # Timeouts hover around the limit of severity. Once a critical message has shown many, crossing it is no news.
+    if harm is Harm.SEVERE and any(own.kind is SymptomKind.FAILING and own.added >= 1 / 4 for own in current):
+        harm = Harm.BROKEN
     deaths = {*incident.announced_deaths, *(symptom.service for symptom in current if symptom.is_death)}
     return replace(incident, announced_harm=harm, announced_deaths=tuple(sorted(deaths)))
 
@@ -244,7 +247,8 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
         is_own_fault = (
             culprit.cause.site is not None and len({own.service for own in incident.symptoms if own.is_death}) == 1
         )
-        return is_own_fault or now_ms - culprit.found_ms >= DEATH_WAIT_MS
+        found_ms = min(own.found_ms for own in (culprit, *current) if own.kind is SymptomKind.DOWN)
+        return is_own_fault or now_ms - found_ms >= DEATH_WAIT_MS
     if culprit.kind is SymptomKind.DYING and now_ms - culprit.found_ms < DEATH_WAIT_MS:
         return False
     may_get_better_cause = culprit.callee or culprit.waits_for_pool or culprit.cause.site is None

@@ -117,6 +117,7 @@ def _rolling_deploy_with_kills(service: SimulatedService) -> SimulatedService:
 #: Each lasts from ``ONSET`` to ``REPAIR``.
 OUTAGES: dict[str, Scenario] = {
     "crash loop at boot": lambda service: _deployed(service).crash(_RESTARTS).serve(REPAIR, 0),
+    "an idle service's supervisor gives up": lambda service: service.crash(_RESTARTS[:3]).serve(REPAIR, 0),
     "one crash at boot": lambda service: _deployed(service).crash([ONSET + 3]).serve(REPAIR, 0),
     "script crashes at boot": lambda service: _deployed(service).crash(_RESTARTS, is_script=True).serve(REPAIR, 0),
     "crash loop on one host": lambda service: service.serve(BEGIN, 0).crash(range(ONSET, REPAIR, 20)),
@@ -128,6 +129,10 @@ OUTAGES: dict[str, Scenario] = {
 NON_OUTAGES: dict[str, Scenario] = {
     "deploy with a pause": lambda service: _deployed(service).serve(REPAIR, 0, host="b"),
     "rolling deploy with kills": _rolling_deploy_with_kills,
+    "rolling deploy without a stop, then a lull": lambda service: service.serve(BEGIN, ONSET).serve(
+        ONSET - 30, 0, 0, "b"
+    ),
+    "scaled to zero, one stop lost": lambda service: _deployed(service).serve(BEGIN, ONSET, host="b"),
     "scaled to zero": _deployed,
     "scaled to zero, a worker killed": lambda service: _deployed(service).kill(ONSET - 1, process=1),
     "scaled to zero, a script fails later": lambda service: _deployed(service).crash([REPAIR], is_script=True),

@@ -13,7 +13,7 @@ from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.diagnosis import with_diagnosis
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
-from ingest.profiles.stacks.call_sites import CallSite
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, linked, outage, rise
 
 INVENTORY, ORDERS = LINKS
@@ -66,6 +66,19 @@ CASES = {
         ]
     ],
     "timeouts follow from the wait": [[rise("x", "/a"), rise("x", "/a", **FAILING)]],
+    "failures that take a little longer are no timeouts": [
+        [rise("x", "/a", is_severe=True, **FAILING), rise("x", "/a")]
+    ],
+    "two unknown lines are not the same line": [
+        [rise("x", "/a", site=None, wait=Wait.CORE)],
+        [rise("x", "/a", site=NO_SITE, ending="HTTP 503", since_ms=START_MS + 300 * MINUTE_MS, **FAILING)],
+    ],
+    "services die together at one line, or on one host": [
+        [outage(FindingKind.DOWN, service, host=service) for service in "abc"],
+        [outage(FindingKind.DOWN, service, host="web-1", site=None) for service in "def"],
+        [outage(FindingKind.DOWN, "later", START_MS + 5 * MINUTE_MS, host="web-1")],
+    ],
+    "unknown hosts are not the same host": [[outage(FindingKind.DOWN, service, site=None)] for service in "xy"],
     "deaths belong to the outage": [[outage(FindingKind.DOWN, "x"), outage(FindingKind.DEATH, "x")]],
     "one route occupies the workers": [
         [

@@ -9,6 +9,8 @@ import pytest
 
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
+from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.incident import Incident
@@ -80,6 +82,42 @@ def test_a_slow_service_that_goes_down_notifies_again() -> None:
         lambda minute: [rise("shop", "/", minute), outage(FindingKind.DOWN, "shop", at(6))][: 1 + minute // 6], 9
     )
     assert sent[:2] == [(5, "shop is slow"), (6, "shop is down")]
+
+
+def test_an_outage_notifies_although_its_route_has_long_been_slow_without_a_line() -> None:
+    failures = {"measure": Measure.FAILURES, "before": 0.0, "after": 1.0, "is_severe": True, "since_ms": at(300)}
+
+    def findings(minute: int) -> list[Finding]:
+        failing = rise("shop", "/", minute - 300, site=None, ending="HTTP 503", **failures)
+        return [rise("shop", "/", minute, site=None, wait=Wait.CORE), *[failing] * (minute > 300)]
+
+    assert messages(findings, 310)[:2] == [(5, "shop is slow"), (305, "shop is failing")]
+
+
+def test_a_severe_burst_does_not_escalate_a_warning() -> None:
+    def findings(minute: int) -> list[Finding]:
+        return [rise("shop", "/", minute, is_severe=10 < minute <= 13, severe_ms=at(10))]
+
+    assert [minute for minute, _ in messages(findings, 20)] == [5, 27]
+
+
+def test_services_that_crash_together_are_one_message_even_if_they_restart_at_different_rates() -> None:
+    def findings(minute: int) -> list[Finding]:
+        deaths = [outage(FindingKind.DEATH, service, at(minute)) for service in "abcdefg"]
+        return [*deaths, *(outage(FindingKind.DOWN, service) for service in "gfedcba"[: 2 * minute])]
+
+    opening, closing = (
+        plain(as_alert(sent).summary)
+        for _, sent in notifications((at(minute), findings(minute)) for minute in range(9))
+    )
+    assert "lost together: a, b, c, d, e, f, g." in opening
+    assert closing.startswith("Resolved: 7 services were down")
+    assert messages(findings, 9)[0][0] == 2
+
+
+def test_a_service_that_no_message_has_named_notifies_when_it_is_found_dead_too() -> None:
+    sent = messages(lambda minute: [outage(FindingKind.DOWN, service) for service in "ab"[: 1 + minute]], 3)
+    assert sent[:2] == [(0, "a is down"), (1, "2 services are down")]
 
 
 def test_deaths_notify_once_they_keep_returning() -> None:
