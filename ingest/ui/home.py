@@ -96,7 +96,7 @@ def aside(request: HttpRequest) -> HttpResponse:
     person, finding = caller_of(request), request.POST.get("finding", "")
     try:
         if "back" not in request.POST:
-            dismiss(tenant, "" if is_for_all else person.name, finding)
+            dismiss(tenant, "" if is_for_all else person.name, *request.POST.getlist("finding"))
         else:
             take_back(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
     except UnavailableError as error:

@@ -78,6 +78,11 @@ def incident_cards(
         silence, service = silences.get(incident.id), dict(incident.labels)["service_name"]
         can_be_silenced = may_silence and not (silence or incident.quiet_ms or incident.is_muted)
         silence_address = with_tenant(reverse("alerts", query={"silence": "incidents", "service": service}), tenant)
+        current, lead = (
+            [symptom for symptom in incident.symptoms if not symptom.is_over],
+            incident.described[0].condition,
+        )
+        may_be_intended = may_silence and all(symptom.traits.is_shortfall for symptom in current)
         cards.append(
             {
                 "id": incident.id,
@@ -87,6 +92,10 @@ def incident_cards(
                 "since": as_datetime(period_ms(incident)[0]),
                 "ended": incident.ended_ms and as_datetime(period_ms(incident)[1]),
                 "is_unobserved": incident.is_unobserved,
+                "is_intended": incident.is_intended,
+                "intended_findings": [symptom.finding for symptom in current] if may_be_intended else [],
+                "intended_address": with_tenant(reverse("put-aside"), tenant),
+                "note": plain(lead.note) if lead and not incident.quiet_ms else "",
                 "duration": duration(incident),
                 "silenced_until": silence and as_datetime(silence.until_ms),
                 "address": with_tenant(reverse("incidents", query={"id": incident.id}), tenant),

@@ -104,13 +104,13 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
     )
 
 
-def dismiss(tenant: str, person: str, finding: str) -> None:
-    """Hide a finding from `person`, or from all users if `person` is empty.
+def dismiss(tenant: str, person: str, *ids: str) -> None:
+    """Hide findings from `person`, or from all users if `person` is empty.
 
-    Does nothing if the finding no longer exists. Raises UnavailableError.
+    Skips those that no longer exist. Raises UnavailableError.
     """
     for one in get_findings(tenant, person).findings:
-        if one.id == finding:
+        if one.id in ids:
             finding_records.dismiss(tenant, person, one, _now_ms())
 
 

@@ -18,6 +18,7 @@ from ingest.alerting.rules.alerts import AlertState, LastNotification
 from ingest.alerting.rules.evaluation import RetryLaterError, RuleState
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications
 from ingest.alerting.rules.silences import Silence, silence_of
+from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.findings import Finding
 from ingest.insights.incidents.incident import Incident, worst_first
 from ingest.insights.incidents.symptoms import symptoms_of
@@ -68,7 +69,8 @@ def follow(tenant: str, is_active: bool, is_unsettled: bool) -> None:
 def update(tenant: str, findings: Sequence[Finding], now_ms: int) -> None:
     """Advance a tenant's stored incidents. Raises UnavailableError."""
     known, reader = incident_records.tracked(tenant, now_ms), ProcessStateReader(processes.get_querier())
-    updated = update_incidents(reader, tenant, known, findings, destination_records.links(tenant), now_ms)
+    links, kinds = destination_records.links(tenant), CallKinds(processes.get_limits(tenant).health_check_routes)
+    updated = update_incidents(reader, tenant, known, findings, links, now_ms, kinds, finding_records.aside(tenant, ""))
     incident_records.save(tenant, known, updated, _subscribers(tenant), now_ms)
 
 

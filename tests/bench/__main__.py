@@ -44,6 +44,7 @@ MODULES = (
     "compare",
     "releases",
     "findings",
+    "shortfalls",
     "first_page",
     "accuracy",
 )

@@ -8,6 +8,7 @@ import msgspec
 
 from ingest.insights.findings.briefs import brief_site, brief_sizes
 from ingest.insights.process_state.stacks import CodeStack
+from ingest.profiles.outcomes import Server, explained
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.text.statements import short_statement
 
@@ -32,6 +33,9 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     exception: str = ""  #: the class that it raises
     ending: str = ""  #: how the call or the process ended otherwise, such as ``HTTP 503`` or ``signal SIGSEGV``
     destination: str = ""  #: has most of the added time or failures; as the profiler names it: ``10.0.0.7:8000``
+    reason: str = ""  #: from the profiler's closed vocabulary, such as ``ENOSPC`` or ``HTTP 429``
+    server: Server | None = None  #: is to blame; ``reason`` says what it does
+    queue: str = ""  #: whose tasks are not run
     wait: Wait | None = None
     outlier: str = ""  #: the host, pod or region to which the trouble is confined, such as ``host web-2``
     release: str = ""  #: the release with which the trouble began
@@ -64,7 +68,7 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         if self.wait:
             return f"waiting for {self.wait}"
         operation = short_statement(self.statement) if self.statement else self.operation
-        return ": ".join(filter(None, (brief_site(self.site), operation)))
+        return ": ".join(filter(None, (brief_site(self.site), operation, explained(self.reason))))
 
     @property
     def brief_ending(self) -> str:

@@ -18,11 +18,13 @@ from ingest.insights.findings.release_check import Assessments, check_releases
 from ingest.insights.findings.rises import Rises, check_rises
 from ingest.insights.findings.saturation import check_saturation
 from ingest.insights.findings.scope import CheckResult, CheckScope, ServiceInventory
+from ingest.insights.findings.shortfalls.check import JobsState, check_jobs, check_shortfalls
+from ingest.insights.findings.shortfalls.tracking import ShortfallState
 from ingest.insights.findings.stalls import check_stalls
 from ingest.insights.findings.stuck_calls import check_stuck_calls
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES
 from ingest.insights.findings.usage import check_usage
-from ingest.profiles.call_types import CALL_DURATION, STALLS
+from ingest.profiles.call_types import CALL_DURATION, CALLS, STALLS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.process_state import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
 from ingest.querier.types import Selection, whole
@@ -75,6 +77,10 @@ def _has_process_state(sent: ServiceInventory) -> bool:
     return sent.has(RESIDENT, RUNNING_CALLS, DEATHS)
 
 
+def _has_calls(sent: ServiceInventory) -> bool:
+    return sent.has(CALLS)
+
+
 #: In the order in which they run.
 CHECKS: Final = (
     SERVICES := Check("services", Lane.MINUTE, _list_services, state_type=Inventories),
@@ -85,6 +91,8 @@ CHECKS: Final = (
     Check("limits", Lane.MINUTE, check_memory_limit, lambda sent: sent.has(CGROUP_LIMIT), longest_pause_minutes=2),
     Check("stalls", Lane.MINUTE, check_stalls, lambda sent: sent.has(STALLS), longest_pause_minutes=1),
     RISES := Check("rises", Lane.MINUTE, check_rises, lambda sent: sent.has(CALL_DURATION, RUNS), state_type=Rises),
+    Check("shortfalls", Lane.MINUTE, check_shortfalls, _has_calls, is_per_service=False, state_type=ShortfallState),
+    Check("jobs", Lane.MINUTE, check_jobs, _has_calls, is_per_service=False, state_type=JobsState),
     RELEASES := Check(
         "releases",
         Lane.BACKGROUND,

@@ -30,9 +30,9 @@ from ingest.insights.process_state.availability import (
 )
 from ingest.insights.process_state.deaths import read_deaths, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader, of_service, upload_at
-from ingest.insights.process_state.thresholds import LOOP_CRASHES, STEADY_REQUESTS_PER_MINUTE
+from ingest.insights.process_state.thresholds import LOOP_CRASHES
 from ingest.profiles.call_types import CALLS, FAILURES
-from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_ROUTE
+from ingest.profiles.calls import LABEL_CALL_KIND
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.process_state import (
@@ -47,7 +47,7 @@ from ingest.profiles.processes import host_of
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
 from ingest.text.units import counted, shown_ns
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 #: Covers the slowest crash loop.
 _LOOK_BACK_MS: Final = LOOP_CRASHES * MAX_RESTART_MS
@@ -75,7 +75,7 @@ def _findings(scope: CheckScope, known: Mapping[str, Finding]) -> Iterator[Findi
             outage = find_interruption(activity, now_ms)
             if outage is not None and service not in known and (has_resumed or scope.sources.may_be_delayed(service)):
                 outage = find_interruption(activity, _last_upload_ms(reader, sel))
-        if outage is not None and (outage.kind is not OutageKind.IDLE or _expects_requests(reader, sel, outage)):
+        if outage is not None:
             yield _finding(reader, sel, service, outage, since_ms if service in known else outage.since_ms)
 
 
@@ -116,26 +116,6 @@ def _last_upload_ms(reader: ProcessStateReader, sel: Selection) -> int:
     return max((row.time_ms for row in rows), default=0)
 
 
-def _expects_requests(reader: ProcessStateReader, sel: Selection, outage: Outage) -> bool:
-    """Return whether requests were steady until they ended, and went on for an hour at this time on earlier days."""
-    requests = _with(sel, Matcher(LABEL_ROUTE, "!=", ""))
-
-    def is_steady(start_ms: int, steps: int) -> bool:
-        period = replace(requests, start_ms=start_ms, end_ms=start_ms + steps * OUTAGE_MS - 1)
-        if not reader.querier.reads_all_of(period):
-            return False
-        _, [calls] = reader.totals(period, (CALLS,), (), OUTAGE_MS)
-        per_minute = int(calls.total.sum()) * MS_PER_MINUTE / (steps * OUTAGE_MS)
-        return len(set(calls.step.tolist())) == steps and per_minute >= STEADY_REQUESTS_PER_MINUTE
-
-    hour_steps, week_ms = MS_PER_HOUR // OUTAGE_MS, outage.since_ms - 7 * MS_PER_DAY
-    if not (is_steady(outage.since_ms - 2 * OUTAGE_MS, 2) and is_steady(outage.since_ms - MS_PER_DAY, hour_steps)):
-        return False
-    last_week = replace(sel, start_ms=week_ms, end_ms=week_ms + MS_PER_HOUR)
-    ran_last_week = reader.querier.reads_all_of(last_week) and _last_upload_ms(reader, last_week) > 0
-    return not ran_last_week or is_steady(week_ms, hour_steps)
-
-
 def _with(sel: Selection, matcher: Matcher) -> Selection:
     return replace(sel, matchers=(*sel.matchers, matcher))
 
@@ -163,15 +143,12 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         predicate = "is down" if is_down else "keeps crashing"
         text = f"{service} {predicate}: {change} since {since}. The last: {cause.brief_ending}."
         path = service_page(service, since_ms - MS_PER_HOUR // 2, tab="runs" if last.is_run else "deaths")
-    elif outage.kind is OutageKind.VANISHED:
+    else:
         change, cause = "stopped without a shutdown", Cause(host=outage.host)
         text = (
             f"{service} has reported no call since {since}, and was not shut down. "
             "Its processes were killed or are frozen, or cannot reach this server."
         )
-    else:
-        change = "no requests"
-        text = f"{service} is running, but has finished no request since {since}. It was busy at this time yesterday."
     return Finding(
         kind=FindingKind.DOWN,
         subject=service,

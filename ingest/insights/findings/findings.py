@@ -9,10 +9,12 @@ from urllib.parse import urlencode
 import msgspec
 import xxhash
 
+from ingest.alerting.rules.templates import Piece
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.phases import Phase
+from ingest.insights.findings.shortfalls.tracking import Shortfall
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text
@@ -54,6 +56,8 @@ class Condition(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     is_minor: bool = False  #: it counts only as the cause of other symptoms
     is_partial: bool = False  #: calls are known to succeed all the same
     max_delay_ns: float = 0.0  #: how much longer a blocked event loop can make other calls
+    note: tuple[Piece, ...] = ()  #: a sentence about the evidence, which follows the figures
+    shortfall: Shortfall | None = None
 
 
 class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):

@@ -16,6 +16,7 @@ class FindingKind(StrEnum):
     STUCK = "stuck"  #: calls run far longer than usual
     LIMIT = "limit"  #: a cgroup will soon reach its memory limit
     DEATH = "death"  #: a process crashed or was killed
+    SHORTFALL = "shortfall"  #: less work succeeds than there is reason to expect
     RISE = "rise"  #: a route or task got slower, began to fail, or waits longer in its queue
     RELEASE = "release"  #: a release got slower, or fails more often
     MEMORY = "memory"  #: memory in use grows steadily
@@ -35,6 +36,7 @@ FINDING_LABELS: Final = {
     FindingKind.STUCK: "stuck",
     FindingKind.LIMIT: "limit",
     FindingKind.DEATH: "died",
+    FindingKind.SHORTFALL: "missing",
     FindingKind.RELEASE: "slower",
     FindingKind.RISE: "slower",
     FindingKind.MEMORY: "memory",
@@ -57,7 +59,13 @@ class SymptomKind(StrEnum):
     LIMIT = "limit"
     DYING = "dying"
     FAILING = "failing"
+    UNAVAILABLE = "unavailable"  #: the attempts at one server do not succeed
+    REJECTING = "rejecting"
+    DIVERTED = "diverted"  #: requests are redirected instead of served, or the reverse
+    UNCONSUMED = "unconsumed"
     QUEUED = "queued"
+    IDLE = "idle"  #: fewer calls than usual
+    OVERDUE = "overdue"
 
 
 class Harm(IntEnum):
@@ -77,6 +85,7 @@ class SymptomTraits(NamedTuple):
     label: str  #: of its row
     harm: Harm = Harm.SEVERE  #: if the symptom is severe
     is_of_processes: bool = False  #: all calls suffer; its handler is only the suspect
+    is_shortfall: bool = False  #: it has no line, and may be intended
 
 
 SYMPTOM_TRAITS: Final = {
@@ -91,4 +100,15 @@ SYMPTOM_TRAITS: Final = {
     SymptomKind.DYING: SymptomTraits("is losing processes", "lost processes", "died", is_of_processes=True),
     SymptomKind.FAILING: SymptomTraits("is failing", "was failing", "failing", Harm.BROKEN),
     SymptomKind.QUEUED: SymptomTraits("has a backlog", "had a backlog", "queued"),
+    **{
+        kind: SymptomTraits(present, past, label, Harm.BROKEN, is_shortfall=True)
+        for kind, present, past, label in (
+            (SymptomKind.UNAVAILABLE, "gets errors from a server", "got errors from a server", "errors"),
+            (SymptomKind.REJECTING, "is rejecting requests", "was rejecting requests", "rejecting"),
+            (SymptomKind.DIVERTED, "responds with another status", "responded with another status", "status"),
+            (SymptomKind.UNCONSUMED, "is not running its tasks", "was not running its tasks", "waiting"),
+            (SymptomKind.IDLE, "gets less work than usual", "got less work than usual", "quiet"),
+            (SymptomKind.OVERDUE, "has an overdue job", "had an overdue job", "overdue"),
+        )
+    },
 }

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
+from ingest.insights.incidents.servers import read_hanging_server, read_outcome_cause
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
 from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY, ONSET_MS
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -79,6 +80,15 @@ def diagnose(
 
 def with_diagnosis(symptom: Symptom, diagnosis: Diagnosis) -> Symptom:
     """Return a symptom with the cause that its diagnosis shows."""
+    symptom, reason, server = _with_wait(symptom, diagnosis), diagnosis.outcome.reason, diagnosis.outcome.server
+    if not reason:
+        return symptom
+    # A 4xx is no failed outgoing call, so the rise knows no destination.
+    destination = (server and server.destination) or symptom.cause.destination
+    return replace(symptom, cause=replace(symptom.cause, reason=reason, server=server, destination=destination))
+
+
+def _with_wait(symptom: Symptom, diagnosis: Diagnosis) -> Symptom:
     symptom, evidence, cause = replace(symptom, diagnosis=diagnosis), symptom.evidence, symptom.cause
     if diagnosis.pool_share >= MIN_WAIT_SHARE:
         # The route that exhausts a pool waits for it too. Unlike the others, it is also slow once it has a connection.
@@ -103,10 +113,12 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
         sel, start_ms=symptom.episode_ms - ONSET_MS, end_ms=min(end_ms, symptom.episode_ms + ONSET_MS)
     )
     labels = _read_labels(reader, dataclasses.replace(onset, profile_type=CALLS if symptom.evidence else RESIDENT))
-    if handler is None or symptom.kind in (SymptomKind.QUEUED, SymptomKind.DYING):
+    if handler is None or symptom.traits.is_shortfall or symptom.kind in (SymptomKind.QUEUED, SymptomKind.DYING):
         return Diagnosis(read_ms=now_ms, labels=labels)
     if symptom.kind is SymptomKind.FAILING:
-        return Diagnosis(read_ms=now_ms, labels=labels, pool_share=_pool_share(reader.stacks(sel, FAILURES)))
+        pool_share = _pool_share(reader.stacks(sel, FAILURES))
+        outcome = read_outcome_cause(reader, sel, symptom, pool_share >= MIN_WAIT_SHARE)
+        return Diagnosis(read_ms=now_ms, labels=labels, pool_share=pool_share, outcome=outcome)
     stacks, by_line = reader.stacks(sel, WALL_TIME), Counter[CallSite]()
     for stack in stacks:
         by_line[stack.stack.site] += 0 if _is_in_pool(stack) else stack.value
@@ -114,8 +126,12 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
     calls, queries, outgoing = reader.rows(sel, (CALLS, QUERIES, OUTGOING_CALLS), (), _WINDOW_MS + 1)
     destination = _operation_at(site, reader.profile(onset, OUTGOING_DURATION))
     sent = sum(row.total for row in outgoing if row.leaf == (symptom.cause.destination or destination))
+    outcome = read_outcome_cause(reader, sel, symptom, _pool_share(stacks) >= MIN_WAIT_SHARE)
+    if outcome.server is None and symptom.kind in (SymptomKind.STUCK, SymptomKind.SATURATED):
+        outcome = read_hanging_server(reader, sel, symptom, stacks)
     return Diagnosis(
         read_ms=now_ms,
+        outcome=outcome,
         labels=labels,
         pool_share=_pool_share(stacks),
         occupancy=by_line.total() / NS_PER_MS / (sel.end_ms - sel.start_ms + 1),

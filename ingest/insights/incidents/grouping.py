@@ -27,6 +27,8 @@ from ingest.profiles.process_state import is_killed
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(SymptomKind)}
 _TABLE: Final = re.compile(r"""(?:\bFROM|\bINTO|^UPDATE)\s+([\w."`]+)""", re.IGNORECASE)
+#: What all services of one host run out of together.
+_HOST_REASONS: Final = ("ENOSPC", "EDQUOT", "EROFS", "ENFILE")
 #: How well a symptom explains a caller's trouble if their figures cannot be compared: as if they differed threefold.
 _UNMEASURED: Final = math.log(3)
 
@@ -97,7 +99,9 @@ def _rank(symptom: Symptom) -> tuple[int, bool, float, float, str]:
 
 
 def _began_together(left: Symptom, right: Symptom) -> bool:
-    limit_ms = TOGETHER_MS if left.is_death and right.is_death and left.service != right.service else ONSET_MS
+    is_lost = left.kind is right.kind is SymptomKind.IDLE
+    is_exact = is_lost or (left.is_death and right.is_death)
+    limit_ms = TOGETHER_MS if is_exact and left.service != right.service else ONSET_MS
     return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= limit_ms
 
 
@@ -128,6 +132,26 @@ def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]
         yield from _best_fits(symptom, (other for other in beyond if _began_together(symptom, other)), _UNMEASURED)
     if symptom.cause.wait is Wait.LOOP:
         yield from (other for other in own if other.kind is SymptomKind.BLOCKED)
+    if symptom.traits.is_shortfall:
+        yield from (other for other in own if _prevents(other, symptom))
+    if symptom.kind is SymptomKind.IDLE and symptom.condition and symptom.condition.shortfall:
+        upstream = (other for name in symptom.condition.shortfall.senders for other in by_service.get(name, ()))
+        yield from (other for other in upstream if _began_together(symptom, other) and _stops_work(other))
+
+
+def _stops_work(symptom: Symptom) -> bool:
+    return symptom.is_severe or symptom.kind is SymptomKind.STUCK or symptom.traits.is_shortfall
+
+
+def _prevents(cause: Symptom, shortfall: Symptom) -> bool:
+    """Return whether a symptom explains a shortfall of the same service."""
+    if _RANKS[cause.kind] >= _RANKS[shortfall.kind] or not _stops_work(cause):
+        return False
+    if shortfall.kind is SymptomKind.OVERDUE and cause.kind is SymptomKind.UNCONSUMED:  # a rare job shows it late
+        return True
+    if shortfall.kind in (SymptomKind.REJECTING, SymptomKind.DIVERTED):  # as when the store of sessions fails
+        return cause.cause.server is not None and abs(cause.episode_ms - shortfall.episode_ms) <= TOGETHER_MS
+    return shortfall.kind is not SymptomKind.UNAVAILABLE and _began_together(cause, shortfall)
 
 
 def _best_fits(caller: Symptom, candidates: Iterable[Symptom], limit: float) -> list[Symptom]:
@@ -144,6 +168,8 @@ def _mismatch(caller: Symptom, callee: Symptom) -> float:
     """Return how badly a callee's symptom fits that of its caller. Infinity rules it out."""
     if callee.kind is SymptomKind.DOWN:
         return -1.0
+    if callee.traits.is_shortfall:  # only its status reaches the caller
+        return 0.0 if callee.kind is SymptomKind.REJECTING and callee.cause.reason == caller.cause.reason else math.inf
     if callee.is_of_task or callee.kind is SymptomKind.LIMIT:
         return math.inf
     if caller.kind is SymptomKind.SLOW and callee.kind in (SymptomKind.SLOW, SymptomKind.QUEUED):
@@ -179,6 +205,23 @@ def _explains(cause: Symptom, effect: Symptom) -> bool:
 def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
     """Yield what a symptom waits for or fails in."""
     service, cause = symptom.service, symptom.cause
+    if cause.server:
+        yield (
+            "server",
+            cause.server,
+            "" if cause.server.has_address else symptom.diagnosis.labels.get("host") or service,
+        )
+    elif cause.reason:
+        yield (
+            "reason",
+            (cause.reason in _HOST_REASONS and symptom.diagnosis.labels.get("host")) or service,
+            cause.reason,
+        )
+    if symptom.kind in (SymptomKind.IDLE, SymptomKind.OVERDUE):
+        # The proxy or the scheduler sends no profiles. Work is rarely lost, so coincidence is evidence.
+        yield "source of work", symptom.kind
+    if symptom.kind is SymptomKind.UNCONSUMED and symptom.condition and symptom.condition.shortfall:
+        yield from (("workers", service), *(("task", task) for task in symptom.condition.shortfall.work.tasks))
     if symptom.waits_for_pool:
         yield "pool", service
     elif cause.wait is Wait.CORE:
@@ -197,8 +240,8 @@ def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
         yield "deaths on a host", cause.host
     if symptom.is_death and cause.site and cause.site.line:  # each service may have its own copy of the file
         yield "deaths at a line", cause.site.function, cause.site.position, cause.exception
-    if symptom.kind is SymptomKind.QUEUED:
-        yield "queue", service, symptom.diagnosis.labels.get("queue") or ""
+    if symptom.kind in (SymptomKind.QUEUED, SymptomKind.UNCONSUMED):
+        yield "queue", service, cause.queue or symptom.diagnosis.labels.get("queue") or ""
     if cause.outlier:
         yield "host", cause.outlier
     if cause.release:

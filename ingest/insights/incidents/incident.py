@@ -31,6 +31,7 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     announced_harm: Harm | None = None  #: the greatest in any message; None if version 0.11 has sent it
     announced_deaths: tuple[str, ...] = ()  #: the services whose deaths a message has reported
     is_unobserved: bool = False  #: it closed without proof of a recovery
+    is_intended: bool = False  #: a user has closed it, because the work was retired or changed on purpose
     #: What other incidents have announced of its services, and still goes on. No message may seem to revoke that.
     elsewhere: tuple[tuple[str, str], ...] = ()
 

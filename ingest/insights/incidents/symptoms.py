@@ -38,6 +38,7 @@ class Diagnosis(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     has_queries: bool = False
     fan_out: float = 1.0  #: calls to the destination that it waits for, per call
     busiest: Cause = Cause()  #: the line with most of the time outside the pool, and its destination or statement
+    outcome: Cause = Cause()  #: the reason for its failures, and the server that is to blame
     onward: tuple[str, ...] = ()  #: the services that its callee calls
 
 

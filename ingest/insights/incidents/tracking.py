@@ -142,6 +142,8 @@ def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
 def _takes_over(symptom: Symptom, culprit: Symptom) -> bool:
     """Memory that runs out shows as a forecast and as a death in turn, and a crash loop begins with single deaths."""
     is_alike = (symptom.cause.is_memory and culprit.cause.is_memory) or (symptom.is_death and culprit.is_death)
+    # The tasks that were left in a queue have waited long when they run at last.
+    is_alike |= (symptom.kind, culprit.kind) == (SymptomKind.QUEUED, SymptomKind.UNCONSUMED)
     return symptom.key == culprit.key or (
         is_alike and (symptom.service, symptom.is_muted) == (culprit.service, culprit.is_muted)
     )
@@ -167,6 +169,8 @@ def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
     leader = next(groups, [culprit])[0]
     if (leader.kind, culprit.kind) == (SymptomKind.DYING, SymptomKind.DOWN) and leader.last_ms <= culprit.last_ms:
         leader = culprit  # the deaths of an outage stay listed after it
+    if (leader.kind, culprit.kind) == (SymptomKind.QUEUED, SymptomKind.UNCONSUMED):
+        leader = culprit
     symptoms.sort(key=lambda symptom: (symptom.key != leader.key, symptom.service != leader.service))
     since_ms = incident.since_ms
     if leader.key != culprit.key and not incident.fired_ms:
@@ -252,6 +256,7 @@ def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool
     if culprit.kind is SymptomKind.DYING and now_ms - culprit.found_ms < DEATH_WAIT_MS:
         return False
     may_get_better_cause = culprit.callee or culprit.waits_for_pool or culprit.cause.site is None
+    may_get_better_cause = may_get_better_cause and not any(symptom.traits.is_shortfall for symptom in current)
     may_be_muted = culprit.diagnosis.has_failed and not culprit.diagnosis.labels
     if (
         may_be_muted or (may_get_better_cause and not incident.is_severe)

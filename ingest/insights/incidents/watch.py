@@ -2,29 +2,54 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
+from typing import Final
 
-from ingest.insights.findings.findings import Finding
+from msgspec.structs import replace
+
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.findings import Dismissal, Finding
+from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.diagnosis import diagnose
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.recovery import has_recovered
 from ingest.insights.incidents.symptoms import symptoms_of
 from ingest.insights.incidents.tracking import track
 from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.profiles.limits import DEFAULT_LIMITS
+
+_DEFAULT_KINDS: Final = CallKinds(DEFAULT_LIMITS.health_check_routes)
 
 
 def update_incidents(
     reader: ProcessStateReader,
     tenant: str,
     known: Sequence[Incident],
-    findings: Iterable[Finding],
+    findings: Sequence[Finding],
     links: Mapping[str, str],
     now_ms: int,
+    kinds: CallKinds = _DEFAULT_KINDS,
+    dismissals: Sequence[Dismissal] = (),
 ) -> list[Incident]:
-    """Return the incidents that replace ``known``. ``links`` has the service behind each known destination."""
+    """Return the incidents that replace ``known``. ``links`` has the service behind each known destination.
+
+    ``dismissals`` are those for all users. That of a shortfall says that it is intended.
+    """
+    shortfalls = (finding for finding in findings if finding.kind is FindingKind.SHORTFALL)
+    intended = {finding.id for finding in shortfalls if any(dismissal.hides(finding) for dismissal in dismissals)}
+    findings = [finding for finding in findings if finding.id not in intended]
+    known = [_closed_if_intended(incident, intended, now_ms) for incident in known]
     diagnoses = {
         symptom.key: symptom.diagnosis for incident in known for symptom in incident.symptoms if not symptom.is_over
     }
     symptoms = diagnose(reader, tenant, symptoms_of(findings, now_ms), diagnoses, links, now_ms)
-    return track(known, symptoms, partial(has_recovered, reader, tenant, now_ms), now_ms)
+    return track(known, symptoms, partial(has_recovered, reader, kinds, tenant, now_ms), now_ms)
+
+
+def _closed_if_intended(incident: Incident, intended: set[str], now_ms: int) -> Incident:
+    current = {symptom.finding for symptom in incident.symptoms if not symptom.is_over}
+    if incident.closed_ms or not current or not current <= intended:
+        return incident
+    symptoms = tuple(replace(symptom, is_over=True) for symptom in incident.symptoms)
+    return replace(incident, symptoms=symptoms, quiet_ms=now_ms, closed_ms=now_ms, is_unobserved=True, is_intended=True)

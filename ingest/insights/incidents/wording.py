@@ -22,6 +22,7 @@ from ingest.insights.service_stats.baselines import BEFORE, period_name
 from ingest.insights.service_stats.destinations import is_address
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.outcomes import explained, server_predicates
 from ingest.text.statements import short_statement
 from ingest.text.units import counted, elapsed
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
@@ -43,6 +44,10 @@ def headline(incident: Incident) -> Iterator[Piece]:
     """Yield who is in which trouble, as the subject and the rest."""
     lead, *others = _reported(incident)
     is_past, dead = bool(incident.quiet_ms), _dead_together(incident)
+    if (blaming := _blaming(incident)) and blaming.cause.server:
+        yield _name(blaming.callee or blaming.cause.server.title)
+        yield _words(f" {server_predicates(blaming.cause.reason)[is_past]}")
+        return
     verb, _, rest = lead.predicates[is_past].partition(" ")
     if alike := len({symptom.service for symptom in dead if symptom.predicates == lead.predicates} - {lead.service}):
         yield from (_words(f"{alike + 1} services"), _words(f" {_PLURALS.get(verb, verb)} {rest}"))
@@ -51,6 +56,29 @@ def headline(incident: Incident) -> Iterator[Piece]:
     victim = max(others, key=lambda symptom: symptom.harm, default=lead)
     if victim.harm > lead.harm and victim.harm >= Harm.BROKEN:
         yield from (_words(" and "), _name(victim.service), _words(f" {victim.predicates[is_past]}"))
+
+
+def _blaming(incident: Incident) -> Symptom | None:
+    """Return the symptom that blames a server for the incident, if there is one."""
+    lead, *others = _reported(incident)
+    causes = (lead, *(symptom for symptom in others if symptom.key == incident.culprit.key))
+    return None if lead.is_death else next((symptom for symptom in causes if symptom.cause.server), None)
+
+
+def _listed(names: Sequence[str]) -> Iterator[Piece]:
+    for position, name in enumerate(names[:_MAX_DEAD_SERVICES]):
+        yield from (_words("" if not position else " and " if position == len(names) - 1 else ", "), _name(name))
+    yield _words(f" and {unnamed} more" if (unnamed := len(names) - _MAX_DEAD_SERVICES) > 0 else "")
+
+
+def _server_toll(symptoms: Sequence[Symptom], is_past: bool) -> Iterator[Piece]:
+    broken = sorted({symptom.service for symptom in symptoms if symptom.harm >= Harm.BROKEN})
+    affected = sorted({symptom.service for symptom in symptoms}.difference(broken))
+    if broken:
+        yield from (_words("It broke " if is_past else "It breaks "), *_listed(broken))
+    if affected:
+        yield from (_words(f"{', and' if broken else 'It'} affect{'ed' if is_past else 's'} "), *_listed(affected))
+    yield _words(".")
 
 
 def _subject(incident: Incident, lead: Symptom) -> str:
@@ -90,6 +118,9 @@ def _death_toll(dead: Sequence[Symptom]) -> Iterator[Piece]:
 def effects(incident: Incident) -> Iterator[Piece]:
     """Yield the sentences about the other routes and services, if there are any."""
     (culprit, *others), is_past, dead = _reported(incident), bool(incident.quiet_ms), _dead_together(incident)
+    if _blaming(incident):
+        yield from _server_toll([culprit, *others], is_past)
+        return
     named = {(culprit.service, handler) for handler in (None, culprit.handler, incident.culprit.handler)}
     victims = [symptom for symptom in others if (symptom.service, symptom.handler) not in named and symptom not in dead]
     if dead:
@@ -104,10 +135,15 @@ def effects(incident: Incident) -> Iterator[Piece]:
     for position, (service, own) in enumerate(list(by_service.items())[:_MAX_NAMED_SERVICES]):
         other = "other " if service == culprit.service and culprit.handler else ""
         tasks = sum(symptom.is_of_task for symptom in own.values())
-        counts = ((len(own) - tasks, "route"), (tasks, "task"))
+        routes = sum(
+            not symptom.is_of_task and bool(symptom.handler or not symptom.traits.is_shortfall)
+            for symptom in own.values()
+        )
+        counts = ((routes, "route"), (tasks, "task"))
         yield _words("" if not position else " and " if position == len(by_service) - 1 else ", ")
         yield _name(service)
-        yield _words(f" ({', '.join(counted(count, other + noun) for count, noun in counts if count)})")
+        if routes or tasks:
+            yield _words(f" ({', '.join(counted(count, other + noun) for count, noun in counts if count)})")
     unnamed = len(by_service) - _MAX_NAMED_SERVICES
     yield _words(f" and {counted(unnamed, 'more service')}." if unnamed > 0 else ".")
 
@@ -126,7 +162,8 @@ def cause(symptom: Symptom) -> Iterator[Piece]:
     parts = (
         ("", "", line),
         (": ", "", detail),
-        (", ", "calling ", symptom.callee or own.destination),
+        (", ", "", explained(own.reason) if own.reason != detail else ""),
+        (", ", "calling ", "" if symptom.kind is SymptomKind.UNAVAILABLE else symptom.callee or own.destination),
         (", ", "waiting for ", own.wait or ""),
         (", ", "on ", own.outlier),
         (", ", "since release ", own.release),
@@ -142,7 +179,7 @@ def summary(incident: Incident) -> Iterator[Piece]:
     subject, *predicate = headline(incident)
     yield from (subject, *predicate, _words(f" {_period(incident, lead)}: "))
     if subject.text != lead.service or len(predicate) > 1:
-        yield from (_name(lead.service), _words(", " if lead.is_death else " "))
+        yield from (_name(lead.service), _words(", " if lead.is_death or lead.traits.is_shortfall else " "))
     yield from _sentence(lead, is_past, has_cause=True)
     for symptom in others:
         if symptom.key == culprit.key and not (symptom.is_death and lead.is_death):
@@ -162,7 +199,7 @@ def summary(incident: Incident) -> Iterator[Piece]:
     for symptom in [symptom for symptom in worst.values() if symptom.service != lead.service][-_MAX_BROKEN_SERVICES:]:
         yield from (_words(" "), _name(symptom.service), _words(f" {symptom.predicates[is_past]}: "))
         yield from _sentence(symptom, is_past)
-    if incident.is_unobserved:
+    if incident.is_unobserved and not incident.is_intended:
         yield _words(" No recovery was seen.")
 
 
@@ -173,6 +210,8 @@ def as_alert(incident: Incident, escalation: int | None = None) -> Alert:
     prefix = "Worse: " if number else ""
     if incident.closed_ms:
         prefix = "No longer observed: " if incident.is_unobserved else "Resolved: "
+    if incident.is_intended:
+        prefix = "Marked as intended: "
     pieces = [_words(prefix), *summary(incident)]
     for service, predicate in incident.elsewhere[:_MAX_NAMED_SERVICES]:
         pieces += _words(" In another incident, "), _name(service), _words(f" {predicate}.")
@@ -239,6 +278,8 @@ def _sentence(symptom: Symptom, is_past: bool, has_cause: bool = False) -> Itera
         is_site = symptom.cause.site and not symptom.is_death and symptom.cause.wait is not Wait.LOOP
         yield from (_words(", in " if is_site else ", "), *where)
     yield _words(".")
+    if has_cause and not is_past and symptom.condition and symptom.condition.note:
+        yield from (_words(" "), *symptom.condition.note)
 
 
 def _figures(symptom: Symptom) -> Iterator[Piece]:

@@ -63,7 +63,6 @@ class OutageKind(Enum):
     CRASH_LOOP = auto()  #: processes keep dying, but calls are still served
     CRASHED = auto()
     VANISHED = auto()  #: its heartbeats ended without a stop or a death
-    IDLE = auto()  #: it runs without calls, which only its history can distinguish from a quiet night
 
 
 class Outage(NamedTuple):
@@ -141,6 +140,6 @@ def find_interruption(activity: ServiceActivity, now_ms: int) -> Outage | None:
         host, *more = {program.host for program in missing}
         return Outage(OutageKind.VANISHED, last_call_ms, host="" if more else host)
     if alive or any(program.first_ms <= last_call_ms and program.last_ms > now_ms - OUTAGE_MS for program in unstopped):
-        return Outage(OutageKind.IDLE, last_call_ms)
+        return None
     stop_ms = max((program.last_ms for program in programs if program.has_stopped), default=0)
     return Outage(OutageKind.CRASHED, last_call_ms, crashes) if programs and last_crash_ms > stop_ms else None

@@ -24,8 +24,6 @@ RECENT_PERIOD_MINUTES: Final = 10
 OUTAGE_SECONDS: Final = 130
 #: A service was busy if it had calls in each of this many minutes.
 BUSY_MINUTES: Final = 3
-#: At this rate, two minutes without a request have a probability of one in nine million.
-STEADY_REQUESTS_PER_MINUTE: Final = 8
 #: A crash loop is this many deaths of one process, at most this far apart. Kubernetes waits up to five minutes.
 LOOP_CRASHES: Final = 3
 MAX_RESTART_SECONDS: Final = 360

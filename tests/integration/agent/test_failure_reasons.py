@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import socket
+import struct
 import sys
+import threading
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
+from socketserver import BaseRequestHandler, TCPServer
 
 import pytest
 from cryptography import x509
@@ -15,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.histories.recorded_failures import LOCAL_FAILURES, SERVER_FAILURES, SYSTEMS
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -60,6 +65,43 @@ def test_no_address_is_sent_without_outgoing_calls(receiver: ProfileReceiver) ->
     assert not [text for text in receiver.texts if "127.0.0.1" in text]
 
 
+class ErringServer(BaseRequestHandler):
+    def handle(self) -> None:
+        fields = b"SFATAL\0C53300\0Msorry, too many clients already\0\0"
+        replies = {
+            b"\0": b"E" + (len(fields) + 4).to_bytes(4) + fields,
+            b"*": b"-LOADING Redis is loading the dataset in memory\r\n",
+            b"G": b"HTTP/1.0 429 Too Many Requests\r\n\r\n",
+        }
+        self.request.sendall(replies.get(self.request.recv(4096)[:1], b""))
+
+
+class VanishingServer(BaseRequestHandler):
+    def handle(self) -> None:
+        self.request.recv(4096)
+        self.request.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.request.close()
+
+
+def test_generated_histories_use_what_real_clients_upload(receiver: ProfileReceiver) -> None:
+    with ExitStack() as stack, socket.socket() as refusing, socket.create_server(("127.0.0.1", 0)) as hanging:
+        refusing.bind(("127.0.0.1", 0))
+        sockets = {"refuses": refusing, "hangs": hanging}
+        for way, handler in (("returns errors", ErringServer), ("vanishes", VanishingServer)):
+            sockets[way] = (server := stack.enter_context(TCPServer(("127.0.0.1", 0), handler))).socket
+            threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+            stack.callback(server.shutdown)
+        ports = {way: str(own.getsockname()[1]) for way, own in sockets.items()}
+        receiver.profile([sys.executable, "unavailable.py", "use_servers", *ports.values()], no_proxy="*")
+    wait_for(lambda: receiver.total("outcomes") == len(SERVER_FAILURES), 30, "all calls arrive")
+
+    uploads = [by_call(receiver, sample_type) for sample_type in ("failures", "outcomes", "attempts")]
+    assert {pair: [upload.get(" ".join(pair)) for upload in uploads] for pair in SERVER_FAILURES} == {
+        (resource, way): [name, f"failed: {reason}", f"{SYSTEMS[resource]} 127.0.0.1:{ports[way]}: {reason}"]
+        for (resource, way), (name, reason) in SERVER_FAILURES.items()
+    }
+
+
 def write_expired_certificate(path: Path) -> None:
     key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=xyzzy")
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1)
@@ -74,16 +116,17 @@ def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileRecei
     write_expired_certificate(certificate := tmp_path / "expired.pem")
     with QueueRedis() as redis:
         receiver.profile([sys.executable, "unavailable.py", "exhaust", redis.url, str(certificate)])
-    wait_for(lambda: receiver.total("outcomes") == 7, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == 9, 30, "all calls arrive")
 
     assert by_call(receiver, "outcomes") == {
-        "disk": "failed: ENOSPC",
-        "descriptors": "failed: EMFILE",
+        **{" ".join(pair): f"failed: {reason}" for pair, (_, reason) in LOCAL_FAILURES.items()},
         "cache": "failed: Redis OOM",
         "certificate": "failed: TLS CERT_HAS_EXPIRED",
-        "memory": "failed: ENOMEM",
         "bug": "failed",
         "nothing": "ok",
+    }
+    assert by_call(receiver, "failures").items() >= {
+        (" ".join(pair), name) for pair, (name, _) in LOCAL_FAILURES.items()
     }
     assert not [text for text in receiver.texts if "xyzzy" in text or text == "<reason>"]
 

@@ -98,11 +98,11 @@ def fails_until_the_night(stage: Stage) -> Event:
 
 def crashes_at_boot(stage: Stage, services: Sequence[str] = ()) -> Event:
     """After a lull, or not, a deploy crashes. The supervisor may give up after three attempts."""
-    lull, length = stage.random.choice((0, 16 * MINUTE)), stage.minutes(12, 16)
+    lull, length = stage.random.choice((0, 26 * MINUTE)), stage.minutes(12, 16)
     attempts = [STEP * (2**number) for number in range(stage.random.choice((3, 6)))]
 
     def apply(state: ServiceState, age: int) -> None:
-        state.load *= not age < lull
+        state.load *= max(0, 1 - age / (10 * MINUTE)) if age < lull else 1
         state.is_stopping |= age == lull
         state.release += (age > lull) + (age > lull + length)
         state.is_running &= not lull < age <= lull + length

@@ -27,7 +27,7 @@ def play(history: History) -> tuple[Ledger, list[ChatMessage]]:
     uploads, pause = dict(simulate(history, ledger)), history.server_pause
     store, waiting, messages = UploadStore(uploads.values()), [], dict[Any, ChatMessage]()
     worker = SimulatedWorker(store.querier, {f"{service.name}:80": service.name for service in history.services})
-    first = min(pause.start or history.seconds, *(event.start for event in history.events)) - 2 * TICK
+    first = min(pause.start or history.seconds, *(event.start for event in history.events if event.end)) - 2 * TICK
     for at, upload in uploads.items():
         waiting.append(upload)
         if at < first or at % TICK or at in pause:

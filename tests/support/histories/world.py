@@ -50,6 +50,11 @@ class RouteState:
     failure_rate: float = 0.0
     failure: str = "KeyError"  #: raised in line 20, unless it is a status
     blocks: bool = False  #: the delay blocks the event loop
+    reason: str = ""
+    failure_seconds: float = 0.0  #: added to a call that meets the fault, in line 20
+    fallback: str = ""  #: the status that such a call gets instead of failing
+    server: str = ""  #: that each call uses, and that has the fault, such as ``redis cache:6379``
+    tries: int = 1  #: at that server, by a call that meets the fault
 
 
 @dataclass
@@ -158,6 +163,7 @@ class _ServiceStep:
         usual, faulty, outgoing = (self.service.line(route.path, number) for number in (10, 20, 30))
         lines = {usual: route.seconds * random.lognormal(-0.08, 0.4), faulty: state.delay * random.uniform(0.7, 1.3)}
         failure: Stack = ()
+        status, reason = "HTTP 200", ""
         if state.blocks:
             self.send(call_types.STALLS, labels, faulty, 1)
             self.send(call_types.STALL_TIME, labels, faulty, 1e9 * lines[faulty])
@@ -170,11 +176,21 @@ class _ServiceStep:
             lines[outgoing] = inner.seconds
             self.send(call_types.OUTGOING_CALLS, labels, (*outgoing, destination), 1)
             self.send(call_types.OUTGOING_DURATION, labels, (*outgoing, destination), 1e9 * inner.seconds)
+            is_up = self.others[route.callee[0]].state.is_running
+            reason = ("HTTP 500" if is_up else "ECONNREFUSED") * inner.has_failed
+            self._attempt(labels, f"http {route.callee[0]}:80", reason or "HTTP 200")
             if inner.has_failed:
                 self.send(call_types.OUTGOING_ERRORS, labels, (*outgoing, destination), 1)
                 failure = (*outgoing, added("HTTPError"))
-        if random.random() < max(state.failure_rate, 0.001):
+        if is_hit := random.random() < max(state.failure_rate, 0.001):
+            lines[faulty] += state.failure_seconds
+            status, reason = state.fallback, state.reason
+        if is_hit and not state.fallback:
             failure = (*(faulty if state.failure.isidentifier() else ()), added(state.failure))
+        if state.server:
+            self._attempt(labels, state.server, *((reason, state.tries) if is_hit else ("ok", 1)))
+        outcome = f"HTTP 500 failed: {reason}".strip(" :") if failure else status
+        self.send(call_types.CALL_OUTCOMES, labels, (added(outcome),), 1)
         duration_ns, self.has_served = 1e9 * sum(lines.values()), True
         bucket = added(f"<= {math.ceil(2 ** (math.ceil(8 * math.log2(duration_ns)) / 8))} ns")
         for count, duration, frame in (
@@ -188,6 +204,9 @@ class _ServiceStep:
         if failure:
             self.send(call_types.FAILURES, labels, failure, 1)
         return ClientCall(self.at, duration_ns / 1e9, bool(failure))
+
+    def _attempt(self, labels: Labels, server: str, status: str, count: int = 1) -> None:
+        self.send(call_types.DESTINATION_OUTCOMES, labels, (added(f"{server}: {status}"),), count)
 
     def finish(self) -> None:
         state = self.state

@@ -1,12 +1,12 @@
 """Uses resources that fail. Each case is one call. No upload may contain "xyzzy"."""
 
 import asyncio
-import os
 import resource
 import socket
 import ssl
 import sys
 from contextlib import suppress
+from functools import partial
 
 from phlareweb import agent
 
@@ -56,20 +56,43 @@ def connect(port):
     )
 
 
+def use_servers(refusing, hanging, erring, vanishing):
+    import celery
+    import psycopg
+    import redis
+    import requests
+
+    def send_task(address, timeout):
+        options = {"max_retries": 0, "socket_timeout": timeout}
+        celery.Celery(broker=f"redis://{address}", broker_transport_options=options).send_task("mail", retry=False)
+
+    clients = {
+        "database": lambda address, timeout: psycopg.connect(
+            f"postgresql://{address}?sslmode=disable&gssencmode=disable", connect_timeout=max(2, timeout)
+        ),
+        "cache": lambda address, timeout: redis.from_url(f"redis://{address}", socket_timeout=timeout).get("xyzzy"),
+        "broker": send_task,
+        "partner": lambda address, timeout: requests.get(f"http://{address}", timeout=timeout).raise_for_status(),
+    }
+    for way, port in {"refuses": refusing, "hangs": hanging, "returns errors": erring, "vanishes": vanishing}.items():
+        timeout = 0.2 if way == "hangs" else 60
+        run_cases({f"{name} {way}": partial(use, f"127.0.0.1:{port}", timeout) for name, use in clients.items()})
+
+
 def exhaust(redis_url, certificate):
     import redis
 
-    def fill_disk():
-        with open("/dev/full", "w") as file:
+    def write(path):
+        with open(path, "w") as file:
             file.write("xyzzy")
 
-    def use_descriptors():
-        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+    def exceed(kind):
+        limits = resource.getrlimit(kind)
+        resource.setrlimit(kind, (3, limits[1]))
         try:
-            os.dup(1)
+            write(f"{certificate}.copy")
         finally:
-            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+            resource.setrlimit(kind, limits)
 
     def fill_cache():
         client = redis.from_url(redis_url)
@@ -87,8 +110,15 @@ def exhaust(redis_url, certificate):
                 side.setblocking(False)
                 side.do_handshake()
 
-    cases = {"disk": fill_disk, "descriptors": use_descriptors, "cache": fill_cache, "certificate": shake_hands}
-    run_cases({**cases, "memory": lambda: bytes(1 << 60), "bug": lambda: {}["xyzzy"], "nothing": int})
+    cases = {
+        "disk returns errors": lambda: write("/dev/full"),
+        "disk refuses": lambda: exceed(resource.RLIMIT_FSIZE),
+        "disk vanishes": lambda: write(f"{certificate}.xyzzy/file"),
+        "descriptors returns errors": lambda: exceed(resource.RLIMIT_NOFILE),
+        "cache": fill_cache,
+        "certificate": shake_hands,
+    }
+    run_cases({**cases, "memory refuses": lambda: bytes(1 << 60), "bug": lambda: {}["xyzzy"], "nothing": int})
 
 
 if __name__ == "__main__":

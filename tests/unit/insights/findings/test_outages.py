@@ -7,7 +7,6 @@ import pytest
 
 from tests.support.findings.outage_scenarios import (
     BEGIN,
-    DAY,
     NON_OUTAGES,
     ONSET,
     OUTAGES,
@@ -61,12 +60,3 @@ def test_a_finding_names_its_cause(name: str, row: tuple[str, str, str]) -> None
 
 def test_uploads_that_are_late_are_no_outage() -> None:
     assert service().serve(BEGIN, ONSET).findings(is_delayed=True) == {}
-
-
-@pytest.mark.parametrize(("load_last_week", "changes"), [(0.2, {"no requests"}), (0, set())])
-def test_a_running_service_without_requests_is_down_if_it_is_usually_busy(load_last_week: float, changes: set) -> None:
-    shop = NON_OUTAGES["first quiet night"](service(calls_per_minute=20))
-    for days, load in ((1, 0.2), (7, load_last_week)):
-        shop.serve(BEGIN - days * DAY, 3600 - days * DAY, load, interval=60)
-
-    assert {findings[0].change for findings in shop.findings().values()} == changes

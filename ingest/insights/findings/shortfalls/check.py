@@ -1,0 +1,82 @@
+"""The two checks of this package. Each takes one query per minute for all services, unless something is missing."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+
+from ingest.insights.findings.scope import CheckResult, CheckScope
+from ingest.insights.findings.shortfalls.counts import ALL_TYPES, RATE_TYPES, WorkCounts, read_counts
+from ingest.insights.findings.shortfalls.jobs import WatchedJob, recent_jobs, watch_jobs
+from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
+from ingest.insights.findings.shortfalls.tracking import ShortfallState, track_shortfalls
+from ingest.insights.findings.shortfalls.wording import job_finding, shortfall_finding
+from ingest.insights.process_state.reader import of_service
+from ingest.insights.process_state.schedules import JobRun, read_job_runs, readable_history
+from ingest.profiles.call_types import CALLS
+from ingest.profiles.calls import LABEL_TASK
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+
+#: A profile has the timestamp of its start, and arrives after its end.
+_UPLOAD_MS: Final = 12_000
+#: After an interruption of this server, profilers need this long to send what they have queued.
+_CATCH_UP_MS: Final = 3 * MS_PER_MINUTE
+
+
+class JobsState(msgspec.Struct, frozen=True):
+    """The jobs of a tenant, and when the last weeks were searched for more."""
+
+    jobs: tuple[WatchedJob, ...] = ()
+    searched_ms: int = 0
+
+
+def check_shortfalls(scope: CheckScope, last: CheckResult[ShortfallState]) -> CheckResult[ShortfallState]:
+    """Compare the successes of routes, queues and destinations with what is expected."""
+    sources, window = scope.sources, _window(scope, scope.now_ms - _UPLOAD_MS)
+
+    def read_history(service: str, start_ms: int, end_ms: int) -> WorkCounts | None:
+        sel = replace(of_service(window, service), start_ms=start_ms, end_ms=end_ms - 1)
+        is_readable = sources.querier.reads_all_of(sel)
+        return read_counts(scope.reader, sources.kinds, sel, MS_PER_MINUTE, RATE_TYPES) if is_readable else None
+
+    def may_be_delayed(service: str) -> bool:
+        return scope.now_ms - scope.resumed_ms < _CATCH_UP_MS or sources.may_be_delayed(service)
+
+    counts = read_counts(scope.reader, sources.kinds, window, MS_PER_MINUTE, ALL_TYPES, sources.release_label)
+    state = track_shortfalls(last.state or ShortfallState(), counts, read_history, sources.links(), may_be_delayed)
+    return CheckResult(tuple(map(shortfall_finding, state.shortfalls)), None if state == ShortfallState() else state)
+
+
+def check_jobs(scope: CheckScope, last: CheckResult[JobsState]) -> CheckResult[JobsState]:
+    """Compare the runs of scripts and periodic tasks with their schedules."""
+    state, reader, kinds, now_ms = last.state or JobsState(), scope.reader, scope.sources.kinds, scope.now_ms
+    window = _window(scope, now_ms, Matcher(LABEL_TASK, "!=", ""))
+
+    def read_runs(job: WatchedJob) -> list[JobRun] | None:
+        if scope.sources.may_be_delayed(""):  # this server rejects pushes
+            return None
+        sel = of_service(window, job.service, Matcher(LABEL_TASK, "=", job.name))
+        try:
+            return read_job_runs(reader, sel).get((job.service, job.name), [])
+        except QueryRejectedError:  # too many runs for a job
+            return []
+
+    seen = list(recent_jobs(read_counts(reader, kinds, window, MS_PER_MINUTE, (CALLS,))))
+    # This finds the jobs that ran before an upgrade or during an interruption of the check, and imported ones.
+    if is_searched := not 0 <= now_ms - state.searched_ms < 6 * MS_PER_HOUR:
+        weeks = replace(readable_history(reader, window), end_ms=now_ms - now_ms % MS_PER_HOUR - 1)
+        with suppress(QueryRejectedError, UnavailableError):
+            seen += recent_jobs(read_counts(reader, kinds, weeks, MS_PER_HOUR, (CALLS,)))
+    jobs = watch_jobs(state.jobs, seen, read_runs, scope.resumed_ms, now_ms)
+    findings = tuple(job_finding(job) for job in jobs if job.missed_ms)
+    return CheckResult(findings, JobsState(jobs, now_ms if is_searched else state.searched_ms))
+
+
+def _window(scope: CheckScope, end_ms: int, *matchers: Matcher) -> Selection:
+    start_ms = (end_ms // MS_PER_MINUTE + 1 - WINDOW_MINUTES) * MS_PER_MINUTE
+    return Selection((scope.tenant,), (*scope.matchers, *matchers), None, start_ms, end_ms)

@@ -1,0 +1,156 @@
+"""Reads the counts of calls, attempts and sent tasks, in one query. Health checks are not work, and are left out."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Final, TypeVar
+
+import numpy as np
+
+from ingest.insights.calls.kinds import CallKind, CallKinds
+from ingest.insights.calls.totals import F64
+from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
+from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.profiles.call_types import CALL_OUTCOMES, CALLS, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
+from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, Handler, handler_of
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.outcomes import Server, StatusClass, parse_attempt, parse_call_outcome, parse_sent_task
+from ingest.profiles.process_state import (
+    HEARTBEATS,
+    LABEL_WORKER_POOL,
+    STOPPED,
+    WEB_POOL,
+    WORKER_BUSY,
+    WORKER_CAPACITY,
+)
+from ingest.querier.types import Selection
+
+K = TypeVar("K")
+
+#: What a rate needs. Profilers before 0.12 send these too.
+RATE_TYPES: Final = (CALLS, HEARTBEATS)
+ALL_TYPES: Final = (
+    *RATE_TYPES,
+    CALL_OUTCOMES,
+    DESTINATION_OUTCOMES,
+    TASKS_SENT,
+    TASKS_DELAYED,
+    WORKER_BUSY,
+    WORKER_CAPACITY,
+)
+
+
+@dataclass(slots=True)
+class ServiceCounts:
+    """What one service has reported. Each array has one value per step."""
+
+    calls: dict[Handler, F64] = field(default_factory=dict)  #: without runs of scripts
+    runs: dict[Handler, F64] = field(default_factory=dict)
+    statuses: dict[Handler, dict[str, F64]] = field(default_factory=dict)  #: of the calls that did not fail
+    #: A late failure is subtracted from the status ``ok``, which can therefore be negative.
+    attempts: dict[Server, dict[str, F64]] = field(default_factory=dict)
+    sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, without delayed ones
+    consumed: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task
+    heartbeats: dict[str, F64] = field(default_factory=dict)  #: of running programs, by release
+    stops: dict[str, F64] = field(default_factory=dict)  #: by release
+    task_time: dict[ProfileType, F64] = field(default_factory=dict)  #: the busy time and the capacity of task workers
+
+
+@dataclass(frozen=True)
+class WorkCounts:
+    """The counts of all services in consecutive steps. The last step may be incomplete."""
+
+    start_ms: int
+    end_ms: int  #: exclusive
+    step_ms: int
+    release_label: str = ""
+    services: defaultdict[str, ServiceCounts] = field(default_factory=lambda: defaultdict(ServiceCounts))
+
+    @cached_property
+    def lengths(self) -> F64:
+        """The length of each step, in steps."""
+        return np.minimum(1.0, (self.end_ms - np.arange(self.start_ms, self.end_ms, self.step_ms)) / self.step_ms)
+
+    def total(self, rows: Iterable[F64]) -> F64:
+        """Return the sum of some rows, of which there may be none."""
+        return sum(rows, np.zeros(len(self.lengths)))
+
+    def heartbeats(self, service: str) -> F64:
+        """Return a service's heartbeats. Without any in a step, it did not run or its uploads were lost."""
+        return self.total(self.services[service].heartbeats.values())
+
+    def is_running(self, service: str) -> bool:
+        """Return whether a service has sent heartbeats lately. It may upload only once per minute."""
+        return bool(self.heartbeats(service)[-3:].any())
+
+    def utilization(self, service: str) -> float | None:
+        """Return the fraction of the last minutes that a service's workers spent in tasks, or None if it is unknown."""
+        times = {kind: float(row[-3:].sum()) for kind, row in self.services[service].task_time.items()}
+        return times.get(WORKER_BUSY, 0.0) / times[WORKER_CAPACITY] if times.get(WORKER_CAPACITY) else None
+
+    def was_deployed(self, service: ServiceCounts, step: int) -> bool:
+        """Return whether one of a service's programs was stopped, or its release changed, near a minute."""
+        near = slice(max(0, step - NEAR_MINUTES), step + NEAR_MINUTES)
+        releases = sum(bool(row[near].any()) for row in service.heartbeats.values())
+        return releases > 1 or any(row[near].any() for row in service.stops.values())
+
+    def release_at(self, service: str, step: int) -> str:
+        """Return the release that followed another in the three minutes up to a step, or an empty string."""
+        firsts = {name: int(np.argmax(row > 0)) for name, row in self.services[service].heartbeats.items()}
+        return next((name for name, at in firsts.items() if step - 2 <= at <= step and at > min(firsts.values())), "")
+
+    def step_at(self, time_ms: int) -> int:
+        """Return the step of a time, or 0 if that is before the first."""
+        return max(0, (time_ms - self.start_ms) // self.step_ms)
+
+    def add(self, kind: ProfileType, labels: Mapping[str, str], leaf: str, row: F64) -> None:
+        """Add the totals of one series and leaf frame."""
+        own, handler = self.services[labels.get(LABEL_SERVICE_NAME, "")], handler_of(labels)
+        if kind is CALLS and handler:
+            _add(own.runs if labels.get("call_kind") == CallKind.RUN else own.calls, handler, row)
+            if queue := labels.get(LABEL_QUEUE):
+                _add(own.consumed, (queue, handler.name), row)
+        elif kind is CALL_OUTCOMES and handler and leaf:
+            if (outcome := parse_call_outcome(leaf)).status_class is not StatusClass.FAILED:
+                _add(own.statuses.setdefault(handler, {}), outcome.status, row)
+        elif kind is DESTINATION_OUTCOMES and (attempt := parse_attempt(leaf)):
+            _add(statuses := own.attempts.setdefault(attempt.server, {}), attempt.status, row)
+            if attempt.is_late:
+                _add(statuses, "ok", -row)
+        elif kind in (TASKS_SENT, TASKS_DELAYED):
+            _add(own.sent, parse_sent_task(leaf), row if kind is TASKS_SENT else -row)
+        elif kind is HEARTBEATS:
+            _add(own.stops if leaf == STOPPED else own.heartbeats, labels.get(self.release_label, ""), row)
+        elif kind in (WORKER_BUSY, WORKER_CAPACITY) and labels.get(LABEL_WORKER_POOL) != WEB_POOL:
+            _add(own.task_time, kind, row)
+
+
+def _add(rows: dict[K, F64], key: K, row: F64) -> None:
+    rows[key] = rows[key] + row if key in rows else row
+
+
+def read_counts(
+    reader: ProcessStateReader,
+    kinds: CallKinds,
+    sel: Selection,
+    step_ms: int,
+    types: tuple[ProfileType, ...],
+    release_label: str = "",
+) -> WorkCounts:
+    """Return the counts of a selection. Raises QueryRejectedError and UnavailableError."""
+    names = LABEL_SERVICE_NAME, release_label, LABEL_WORKER_POOL, *HANDLER_LABELS
+    start_ms, tables = reader.totals(sel, types, filter(None, names), step_ms)
+    counts = WorkCounts(start_ms, sel.end_ms + 1, step_ms, release_label)
+    for kind, table in zip(types, tables, strict=True):
+        keys, indexes = np.unique(table.group * len(table.leaves) + table.leaf, return_inverse=True)
+        rows = np.zeros((len(keys), len(counts.lengths)))
+        rows[indexes, table.step] = table.total
+        for key, row in zip(keys.tolist(), rows, strict=True):
+            group, leaf = divmod(key, len(table.leaves))
+            if kinds.of(labels := dict(table.groups[group])) is not CallKind.HEALTH_CHECK:
+                counts.add(kind, labels, table.leaves[leaf], row)
+    return counts

@@ -1,0 +1,207 @@
+"""Lists the work of a service, and pairs its successes with the evidence for how many there should be."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
+from typing import NamedTuple
+
+import msgspec
+import numpy as np
+
+from ingest.insights.calls.totals import F64
+from ingest.insights.findings.shortfalls.counts import ServiceCounts, WorkCounts
+from ingest.insights.findings.shortfalls.thresholds import BUSY_RATE, MIN_RATE_MINUTES
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.outcomes import Server, StatusClass, class_of
+
+
+class Basis(StrEnum):
+    """Where an expectation comes from, the best evidence first."""
+
+    ATTEMPTS = "attempts"  #: what the service sent to a server
+    SENT = "sent"  #: what profiled producers sent to a queue
+    STATUSES = "statuses"  #: the requests that arrived
+    RATE = "rate"  #: the rate until now
+
+
+class Work(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that should keep succeeding."""
+
+    basis: Basis
+    service: str
+    handler: Handler | None = None  #: None for all routes, or all tasks
+    is_of_tasks: bool = False
+    server: Server | None = None
+    queue: str = ""
+    former_queue: str = ""  #: the baseline of tasks that were moved to a queue which the service has never consumed
+    #: The tasks of the queue that the service runs. Applications on different brokers share names such as ``celery``.
+    tasks: tuple[str, ...] = ()
+    former_server: Server | None = None  #: the baseline of an address that has never worked
+    #: The routes whose success is a redirect, as after a form.
+    redirecting: tuple[Handler, ...] = ()
+
+    @property
+    def family(self) -> tuple[str, ...]:
+        """What the work of all handlers has in common with that of each one."""
+        return self.basis, self.service, "tasks" * self.is_of_tasks, *(self.server or ()), self.queue
+
+    @property
+    def key(self) -> str:
+        """Identifies the work."""
+        return "\0".join((*self.family, *(self.handler or ())))
+
+    def includes(self, handler: Handler) -> bool:
+        """Return whether the calls of a handler belong to this work."""
+        return handler == self.handler if self.handler else (handler.label == LABEL_TASK) == self.is_of_tasks
+
+
+class WorkSeries(NamedTuple):
+    """The counts of one work in each step. A task that has run counts as a success: failures have their own check."""
+
+    succeeded: F64
+    expected: F64 | None  #: None if only the rate is known
+    errors: Mapping[str, F64] = {}  #: by status
+
+
+def list_work(counts: WorkCounts, service: str) -> Iterator[Work]:
+    """Yield the work of a service in the order of :class:`Basis`. That of all handlers precedes that of each one."""
+    own = counts.services[service]
+    for server in own.attempts:
+        if server.address != "[other destinations]":
+            yield Work(Basis.ATTEMPTS, service, server=server, former_server=_former_server(counts, own, server))
+    for (queue, former), tasks in _consumed_tasks(counts, own).items():
+        yield (whole := Work(Basis.SENT, service, None, True, None, queue, former, tuple(sorted(tasks))))
+        for task in whole.tasks if len(tasks) > 1 else ():
+            yield msgspec.structs.replace(whole, handler=Handler(LABEL_TASK, task), tasks=(task,))
+    redirecting = tuple(handler for handler, statuses in own.statuses.items() if _redirects(handler, statuses))
+    routes = [handler for handler in own.calls if handler.label != LABEL_TASK and not handler.is_mixture]
+    yield Work(Basis.STATUSES, service, redirecting=redirecting)
+    for route in routes:
+        if len(own.statuses.get(route, ())) > 1:
+            yield Work(Basis.STATUSES, service, route, redirecting=(route,) * (route in redirecting))
+    for is_of_tasks in sorted({handler.label == LABEL_TASK for handler in own.calls}):
+        yield (whole := Work(Basis.RATE, service, None, is_of_tasks))
+        handlers = [handler for handler in own.calls if whole.includes(handler) and not handler.is_mixture]
+        silent = [handler for handler in handlers if not own.calls[handler][-3:].any()]
+        for handler in silent if len(silent) < len(handlers) else ():
+            if own.calls[handler].sum() >= BUSY_RATE * MIN_RATE_MINUTES:
+                yield Work(Basis.RATE, service, handler, is_of_tasks)
+
+
+def series_of(counts: WorkCounts, work: Work) -> WorkSeries:
+    """Return the series of a work, which need not have any counts."""
+    own = counts.services[work.service]
+    if work.server is not None:
+        servers = filter(None, (work.server, work.former_server))
+        rows = [item for server in servers for item in own.attempts.get(server, {}).items()]
+        return _by_status(counts, ((status, _is_served(status), row) for status, row in rows))
+    if work.basis is Basis.STATUSES:
+        return _by_status(
+            counts,
+            (
+                (status, class_of(status) is usual, row)
+                for handler in ([work.handler] if work.handler else filter(work.includes, own.statuses))
+                for usual in [StatusClass.REDIRECTED if handler in work.redirecting else StatusClass.SUCCEEDED]
+                for status, row in own.statuses.get(handler, {}).items()
+            ),
+        )
+    if work.basis is Basis.SENT:
+        keys = {(queue, task) for task in work.tasks for queue in (work.queue, work.former_queue) if queue}
+        everyone = counts.services.values()
+        return WorkSeries(
+            counts.total(other.consumed[key] for other in everyone for key in keys & other.consumed.keys()),
+            counts.total(other.sent[key] for other in everyone for key in keys & other.sent.keys()),
+        )
+    # Scanners and load balancers find a server that its users cannot.
+    handlers = [handler for handler in own.calls if work.includes(handler)]
+    routed = [handler for handler in handlers if not handler.is_mixture or _serves(own.statuses.get(handler, {}))]
+    return WorkSeries(counts.total(own.calls[handler] for handler in routed), None)
+
+
+def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[str, F64]:
+    """Return what each profiled service has sent to a work. ``links`` has the service behind each address."""
+    if work.is_of_tasks:
+        consumed = (key for key in counts.services[work.service].consumed if work.includes(Handler(LABEL_TASK, key[1])))
+        keys = {(work.queue, task) for task in work.tasks} or set(consumed)
+        rows = {name: [other.sent[key] for key in keys & other.sent.keys()] for name, other in counts.services.items()}
+    else:
+        rows = {
+            name: [
+                row
+                for server, statuses in other.attempts.items()
+                if links.get(server.address) == work.service
+                for row in statuses.values()
+            ]
+            for name, other in counts.services.items()
+        }
+    return {name: counts.total(own) for name, own in sorted(rows.items()) if own}
+
+
+def _by_status(counts: WorkCounts, rows: Iterable[tuple[str, bool, F64]]) -> WorkSeries:
+    successes, errors = [], dict[str, F64]()
+    for status, is_success, row in rows:
+        if is_success:
+            successes.append(row)
+        else:
+            errors[status] = errors.get(status, 0) + row
+    succeeded = np.maximum(counts.total(successes), 0)
+    return WorkSeries(succeeded, succeeded + counts.total(errors.values()), errors)
+
+
+def _is_served(status: str) -> bool:
+    return class_of(status) in (StatusClass.SUCCEEDED, StatusClass.REDIRECTED)
+
+
+def _serves(statuses: Mapping[str, F64]) -> bool:
+    return any(class_of(status) is StatusClass.SUCCEEDED for status in statuses)
+
+
+def _redirects(handler: Handler, statuses: Mapping[str, F64]) -> bool:
+    """Return whether most of the first requests to a form, or all to any other route, were redirected."""
+    redirects = [row for status, row in statuses.items() if class_of(status) is StatusClass.REDIRECTED]
+    if not redirects or handler.is_mixture:
+        return False
+    if handler.method != "POST":
+        return not _serves(statuses)
+    calls = np.sum(list(statuses.values()), axis=0).cumsum()
+    third = int(calls.searchsorted(calls[-1] / 3))
+    return bool(2 * np.sum(redirects, axis=0)[: third + 1].sum() > calls[third])
+
+
+def _is_replaced(old: F64, new: F64) -> bool:
+    """Return whether one series ended when another began, as in a rolling deploy."""
+    if not (old.any() and new.any()) or old[-3:].any():
+        return False
+    return bool(-3 <= old.nonzero()[0][-1] - new.nonzero()[0][0] <= 10)
+
+
+def _former_server(counts: WorkCounts, own: ServiceCounts, server: Server) -> Server | None:
+    """Return the only server that an address without any success has replaced, at a deploy."""
+    if any(map(_is_served, statuses := own.attempts.get(server, {}))):
+        return None
+    new = counts.total(statuses.values())
+    if not counts.was_deployed(own, int(np.argmax(new > 0))):  # a crawler moves from site to site
+        return None
+    replaced = [
+        other
+        for other, rows in own.attempts.items()
+        if other != server and other.system == server.system and _is_replaced(counts.total(rows.values()), new)
+    ]
+    return replaced[0] if len(replaced) == 1 else None
+
+
+def _consumed_tasks(counts: WorkCounts, own: ServiceCounts) -> dict[tuple[str, str], set[str]]:
+    """Return the tasks that are sent to a service, by their queue and their former queue."""
+    tasks: dict[tuple[str, str], set[str]] = defaultdict(set)
+    queues: dict[str, dict[str, F64]] = defaultdict(dict)
+    for (queue, task), ran in own.consumed.items():
+        queues[task][queue] = ran
+    for other in counts.services.values() if queues else ():
+        for (queue, task), row in other.sent.items():
+            if queue in queues[task]:
+                tasks[queue, ""].add(task)
+            elif former := next((name for name, ran in queues[task].items() if _is_replaced(ran, row)), ""):
+                tasks[queue, former].add(task)
+    return tasks

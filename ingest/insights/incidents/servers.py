@@ -1,0 +1,120 @@
+"""Finds the reason for a handler's failures, and the server that is to blame for its trouble.
+
+A server is blamed only for its own new errors, or if it has stopped responding to all its callers. Slow or failing
+statements do not implicate it, so two of them stay two incidents.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.insights.findings.causes import Cause
+from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.findings.scope import environment_matcher
+from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
+from ingest.insights.incidents.symptoms import Symptom
+from ingest.insights.incidents.thresholds import ONSET_MS
+from ingest.insights.process_state.reader import ProcessStateReader, TotalRow, of_service
+from ingest.insights.process_state.stacks import CountedStack
+from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.outcomes import (
+    NO_RESPONSE,
+    UNKNOWN_ERROR,
+    Server,
+    StatusClass,
+    blames_server,
+    class_of,
+    parse_attempt,
+    parse_call_outcome,
+)
+from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_MINUTE
+
+_DATABASES: Final = ("postgresql", "mysql")
+#: The files in which a call waits for each kind of server.
+_CLIENT_FILES: Final = {
+    _DATABASES: re.compile(r"\b(psycopg2?|asyncpg|(py|aio)?mysql|MySQLdb|django/db/backends|sqlalchemy/engine)/"),
+    ("redis",): re.compile(r"\bredis/"),
+}
+
+
+def read_outcome_cause(reader: ProcessStateReader, sel: Selection, symptom: Symptom, waits_for_pool: bool) -> Cause:
+    """Return the reason and the server, as far as they are known. ``sel`` has the last minutes of the handler."""
+    calls, attempts = reader.rows(sel, (CALL_OUTCOMES, DESTINATION_OUTCOMES), (), MS_PER_MINUTE)
+    reasons: Counter[str] = Counter()
+    for row in calls:
+        if (outcome := parse_call_outcome(row.leaf)).status_class is StatusClass.FAILED:
+            reasons[outcome.reason] += row.total
+    is_failing = symptom.kind is SymptomKind.FAILING
+    troubled = reasons.total() if is_failing else sum(row.total for row in calls)
+    reason = next((name for name, count in reasons.items() if is_failing and count > troubled / 2), "")
+    if waits_for_pool:  # a pool connects in threads of its own
+        sel = of_service(sel, symptom.service)
+        [attempts] = reader.rows(sel, (DESTINATION_OUTCOMES,), (), MS_PER_MINUTE)
+    for server, statuses in sorted(_by_server(attempts).items(), key=lambda item: -_errors(item[1]).total()):
+        if not (errors := _errors(statuses)) or (waits_for_pool and server.system not in _DATABASES):
+            continue
+        # A pool or a circuit breaker fails most calls without an attempt.
+        latest = _by_server([row for row in attempts if row.time_ms > sel.start_ms])[server]
+        has_stopped = (is_failing or waits_for_pool) and not reason and not any(map(_is_response, latest))
+        is_consistent = not reason or reason in errors or "cancelled" in errors
+        if is_consistent and (errors.total() >= MIN_WAIT_SHARE * troubled or has_stopped):
+            [earlier] = reader.rows(_before(sel, symptom), (DESTINATION_OUTCOMES,), (), ONSET_MS)
+            usual = _by_server(earlier)[server]
+            if 2 * _errors(usual).total() / max(1, usual.total()) < errors.total() / statuses.total():
+                return Cause(reason=reason or errors.most_common(1)[0][0], server=server)
+    return Cause(reason=reason)
+
+
+def read_hanging_server(
+    reader: ProcessStateReader, sel: Selection, symptom: Symptom, stacks: Sequence[CountedStack]
+) -> Cause:
+    """Return the server in whose client a handler is stuck, if it has stopped responding to several services."""
+    half = sum(stack.value for stack in stacks) / 2
+    for systems, files in _CLIENT_FILES.items():
+        if sum(one.value for one in stacks if any(files.search(frame.file) for frame in one.stack.frames)) <= half:
+            continue
+        everyone = replace(_before(sel, symptom), matchers=(environment_matcher(symptom.is_muted),), end_ms=sel.end_ms)
+        [rows] = reader.rows(everyone, (DESTINATION_OUTCOMES,), (LABEL_SERVICE_NAME,), MS_PER_MINUTE // 4)
+        responses_ms: dict[Server, dict[str, int]] = defaultdict(dict)
+        for row in sorted(rows, key=lambda row: row.time_ms):
+            if (
+                (attempt := parse_attempt(row.leaf))
+                and attempt.server.system in systems
+                and _is_response(attempt.status)
+            ):
+                responses_ms[attempt.server][label_value(row.labels, LABEL_SERVICE_NAME)] = row.time_ms
+        silent = [
+            server
+            for server, last_ms in responses_ms.items()
+            if symptom.service in last_ms and max(last_ms.values()) < symptom.episode_ms + MS_PER_MINUTE // 2
+            if server.has_address and sum(at_ms > symptom.episode_ms - MS_PER_MINUTE for at_ms in last_ms.values()) > 1
+        ]
+        if len(silent) == 1:
+            return Cause(reason=NO_RESPONSE, server=silent[0])
+    return Cause()
+
+
+def _before(sel: Selection, symptom: Symptom) -> Selection:
+    return replace(sel, start_ms=symptom.episode_ms - ONSET_MS, end_ms=symptom.episode_ms - MS_PER_MINUTE)
+
+
+def _by_server(rows: Sequence[TotalRow]) -> defaultdict[Server, Counter[str]]:
+    statuses: defaultdict[Server, Counter[str]] = defaultdict(Counter)
+    for row in rows:
+        if attempt := parse_attempt(row.leaf):
+            statuses[attempt.server][attempt.status] += row.total
+    return statuses
+
+
+def _errors(statuses: Counter[str]) -> Counter[str]:
+    return Counter({name: count for name, count in statuses.items() if blames_server(name) and name != UNKNOWN_ERROR})
+
+
+def _is_response(status: str) -> bool:
+    return class_of(status) is not StatusClass.FAILED and not blames_server(status)
