@@ -5,7 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from ingest.insights.process_state.deaths import Death, read_death_report, read_deaths, read_last_stack
+from ingest.insights.process_state.deaths import (
+    Death,
+    read_death_report,
+    read_deaths,
+    read_last_growth,
+    read_last_stack,
+)
 from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.workers import WorkerTime, read_worker_time
@@ -115,6 +121,7 @@ def deaths_tab(scope: ServiceScope) -> dict[str, Any]:
         return {}
     chosen = next((death for death in deaths if death.id == scope.page.given.get("death")), deaths[0])
     report = read_death_report(scope.page.process_state, scope.whole, chosen)
+    growth = read_last_growth(scope.page.process_state, scope.whole, chosen)
     rows = [_death_row(scope, death) | {"is_chosen": death is chosen} for death in deaths[:_MAX_DEATHS]]
     return {
         "deaths": {"count": len(deaths), "rows": rows},
@@ -124,6 +131,7 @@ def deaths_tab(scope: ServiceScope) -> dict[str, Any]:
         "threads": report.threads[:_MAX_THREADS],
         "thread_count": sum(count for _, count in report.threads),
         "resident": shown_bytes(report.memory.resident),
+        "grown_from": growth and shown_bytes(growth[0]),
         "limit": report.memory.limit and shown_bytes(report.memory.limit),
         "holders": [(site, shown_bytes(size)) for site, size in report.memory.lines],
     }

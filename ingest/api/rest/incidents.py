@@ -55,6 +55,7 @@ class IncidentResponse(serializers.Serializer):
     is_resolved = serializers.BooleanField(
         allow_null=True, help_text="Whether calls were seen to succeed again. Null while it can reopen."
     )
+    is_muted = serializers.BooleanField(help_text="It is about series with `phlare_notify=never`, such as staging.")
     is_silenced = serializers.BooleanField()
 
 
@@ -100,6 +101,7 @@ def incident_documents(tenant: str, incidents: Sequence[Incident]) -> list[dict[
             "fired_ms": incident.fired_ms or None,
             "is_severe": incident.is_severe,
             "is_resolved": not incident.is_unobserved if incident.closed_ms else None,
+            "is_muted": incident.is_muted,
             "is_silenced": incident.id in silenced,
         }
         for incident in incidents

@@ -18,7 +18,7 @@ from ingest.insights.process_state.deaths import Death, read_deaths, read_last_g
 from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY
+from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY, TIMED_OUT
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
 from ingest.text.units import elapsed, quantity, shown_ns
@@ -49,7 +49,8 @@ def check_deaths(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None
 
 def read_death_cause(reader: ProcessStateReader, sel: Selection, death: Death, stack: CodeStack) -> Cause:
     """Return why a process died, given its last stack. The line at which an idle process is killed is no cause."""
-    host, is_memory = host_of(death.process), death.cause == OUT_OF_MEMORY or stack.exception == "MemoryError"
+    host = "" if death.cause == TIMED_OUT else host_of(death.process)  # a timeout is the fault of one call
+    is_memory = death.cause == OUT_OF_MEMORY or stack.exception == "MemoryError"
     cause = Cause(site=stack.site, exception=stack.exception, ending=death.cause, host=host, is_memory=is_memory)
     if death.cause not in _KILLS:
         return cause

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import finished_stacks
+from ingest.insights.calls.sample_counts import has_few_samples
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.findings.call_series import measure_types
 from ingest.insights.findings.causes import Cause, Wait
@@ -97,6 +98,8 @@ class RiseExplainer:
         for profile_type in (QUERY_DURATION, OUTGOING_DURATION, WALL_TIME, CPU_TIME):
             before, after = stacks(profile_type)
             if sum(after.values()) - sum(before.values()) > added / 2 and (site := grown_line(before, after)):
+                if has_few_samples(self._querier, dataclasses.replace(self._after, profile_type=profile_type), site):
+                    continue
                 line = cause_at(site, {path: max(0.0, value - before.get(path, 0.0)) for path, value in after.items()})
                 if any(path.leaf[:2] == (line.detail, "<sql>") for path in after):
                     return Cause(site=line.site, statement=line.detail)

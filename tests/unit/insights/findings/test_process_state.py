@@ -15,12 +15,12 @@ from ingest.insights.findings.stuck_calls import check_stuck_calls
 from ingest.insights.process_state.documents import deaths_document
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
-from ingest.profiles.process_state import HEAP_PEAK
+from ingest.profiles.process_state import DEATHS, HEAP_PEAK, RESIDENT
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from tests.support.findings.checks import sources_of
-from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, at_line, steady, tenant_of
+from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, added, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
 pytestmark = pytest.mark.slow
@@ -184,3 +184,24 @@ def test_a_death_keeps_its_stack_if_the_range_is_cut_by_a_moving_limit() -> None
     assert [(death["time_ms"], death["stack"]["line"]["line"]) for death in document["deaths"]] == [
         (NOW_MS - 100_000, 12)
     ]
+
+
+@pytest.mark.parametrize(
+    ("sizes_mib", "growth"),
+    [
+        ([30, *range(60, 201, 20)], (60, 200)),
+        ([*range(60, 400, 20), 30, 60, 61, 60, 62, 61], None),
+        ([30, 60, 150, 200, 200, 201, 200, 200, 201], None),
+    ],
+    ids=["leak", "its predecessor leaked", "warm-up"],
+)
+def test_a_kill_is_blamed_on_growing_memory_and_never_on_an_idle_line(
+    sizes_mib: list[int], growth: tuple | None
+) -> None:
+    process = SimulatedProcess()
+    for age, size_mib in enumerate(reversed(sizes_mib)):
+        process.send(RESIDENT, -20 - 10 * age, (added("[anonymous memory]"),), size_mib * MIB)
+    process.send(DEATHS, -20, (*at_line(5, "select"), added("signal SIGKILL")), 1)
+
+    [cause] = (finding.condition.cause for finding in findings_at([0], process)[0])
+    assert (cause.site, cause.memory_bytes) == (None, growth and tuple(size * MIB for size in growth))
