@@ -66,10 +66,11 @@ def hook_threads() -> None:
     """Note the label of each thread when it gets its name."""
 
     def note_name(_result: None, thread: threading.Thread) -> None:
-        vars(thread)["phlare_name"] = public_name(thread.name)
+        vars(thread)["phlare_name"] = thread.name, public_name(thread.name)
 
     def note_first_name(_result: None, thread: threading.Thread, *, name: object) -> None:
-        vars(thread)["phlare_name"] = _label_in_pool(thread) or (public_name(thread.name) if name else thread.name)
+        label = _label_in_pool(thread) or (public_name(thread.name) if name else thread.name)
+        vars(thread)["phlare_name"] = thread.name, label
 
     wrap(threading.Thread, "__init__", after=note_first_name)
     name_property = vars(threading.Thread)["name"]
@@ -92,9 +93,10 @@ def thread_label(thread: threading.Thread) -> str:
         return thread.name
     if not policy.has_free_text:
         return PLACEHOLDER
-    if (label := vars(thread).get("phlare_name")) is not None:
+    name, label = vars(thread).get("phlare_name", (None, None))
+    if name == thread.name:
         return str(label)
-    # The thread is older than the profiler, so its class or its target has to stand for the author.
+    # The thread is older than the profiler or has set `_name`, so its class or its target stands for the author.
     for module in (type(thread).__module__, str(getattr(vars(thread).get("_target"), "__module__", ""))):
         file = str(getattr(sys.modules.get(module), "__file__", ""))
         if is_library_file(file, policy.packages) and not re.fullmatch(r"Thread-\d+( \(\S+\))?", thread.name):

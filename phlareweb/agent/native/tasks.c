@@ -11,11 +11,14 @@
 #include "stacks.h"
 #include "stalls.h"
 
+#include <dlfcn.h>
+
 /* One cycle samples about this many tasks at most, and these represent the others. */
 #define MAX_TASKS 50
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define BACKGROUND_PAUSE_NS SECOND /* under a budget, between two samples of the tasks outside calls */
+#define DECLARED_STACK_BYTES (512 * 1024) /* of the thread's stack, for Python's check of recursion */
 #define MAX_BUSY_CALLS 512
 #define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
@@ -30,6 +33,7 @@ static struct {
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
 static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
+static int (*declare_stack)(PyThreadState *, void *start, size_t size); /* NULL before Python 3.14 */
 static atomic_bool has_state, has_greenlets;
 
 static struct {
@@ -300,6 +304,9 @@ static void *sample_until_stopped(void *unused) {
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
     if (!state) return NULL;
+    /* Otherwise Python would call pthread_getattr_np, which allocates. */
+    uintptr_t stack_start = (uintptr_t)__builtin_frame_address(0) - DECLARED_STACK_BYTES;
+    if (declare_stack) declare_stack(state, (void *)stack_start, DECLARED_STACK_BYTES);
     int64_t idle_since = cycle.at = cycle.background_at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
     for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_ns);) {
@@ -332,6 +339,7 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
     if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;
     if (!is_recording || task_thread.exists) return true;
     has_state = false;
+    declare_stack = dlsym(RTLD_DEFAULT, "PyUnstable_ThreadState_SetStackProtection");
     if (!start_with_handover(&task_thread, sample_until_stopped, &has_state)) return PyErr_SetFromErrno(PyExc_OSError);
     /* Creating a thread state takes a lock that Python 3.11 does not reset in time in a fork. tracemalloc needs the GIL
      * meanwhile. */

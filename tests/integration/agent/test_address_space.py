@@ -1,10 +1,9 @@
 """The profiler leaves a program most of a limit on its address space."""
 
-import sys
-
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
+from tests.integration.agent.test_interpreters import interpreter
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -17,9 +16,14 @@ print(re.search(r"VmPeak:\\s*(\\d+)", open("/proc/self/status").read())[1])
 """
 
 
-@pytest.mark.parametrize(("options", "max_mib"), [((), 45), (("--memory",), 70)])
-def test_the_documented_address_space_suffices(receiver: ProfileReceiver, options: tuple, max_mib: int) -> None:
-    command = [sys.executable, "-c", PROGRAM]
+@pytest.mark.parametrize(
+    ("python", "options", "max_mib"),
+    [("default", (), 45), ("default", ("--memory",), 70), ("3.12", (), 45), ("3.15", (), 45)],
+)
+def test_the_documented_address_space_suffices(
+    receiver: ProfileReceiver, python: str, options: tuple, max_mib: int
+) -> None:
+    command = [interpreter(python), "-c", PROGRAM]
 
     added_kib = int(receiver.profile(command, *options).stdout) - int(run(command).stdout)
 

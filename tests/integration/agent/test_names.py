@@ -68,6 +68,8 @@ flows.connect(done.wait, secret)
 flows.Periodic().open(done.wait)
 threading.Thread(target=done.wait, name=f"poll https://shop:{secret}@{region}/feed?key={secret}").start()
 threading.Thread(target=done.wait).start()
+(renamed := threading.Thread(target=done.wait))._name = "janitor"
+renamed.start()
 concurrent.futures.ThreadPoolExecutor(thread_name_prefix=region).submit(done.wait)
 asyncio.run(main())
 with agent.call(f"report-{region}"), agent.labelled(region=region):
@@ -94,7 +96,7 @@ def test_only_the_application_puts_values_into_names(receiver: ProfileReceiver, 
     threads, tasks = sent_names(receiver, tmp_path, recorder)
 
     assert threads >= {"Monitor-_", "reader for _", "upload-___", "flows_heartbeat"}
-    assert threads >= {"MainThread", "Thread-_ (wait)", "poll https://zqwest/feed", "zqwest__"}
+    assert threads >= {"MainThread", "janitor", "Thread-_ (wait)", "poll https://zqwest/feed", "zqwest__"}
     assert tasks >= {"step _", "main (flow: _)" if recorder == "native" else "_", "__main__.work"}
     assert tasks >= {"mail _ zqwest", "direct-zqwest", "own-zqwest", "sync-zqwest", "report-zqwest"}
     assert "<Rule _>" in receiver.texts
