@@ -18,7 +18,9 @@ def outcome_lines(document: Mapping[str, Any]) -> Iterator[str]:
         yield f"{row['service']} -> {row['system']} {row['address']}: {_figures(row, 'attempt')}"
     for row in document["queues"]:
         delayed = f" ({row['delayed']} with a delay)" if row["delayed"] else ""
-        yield f"{row['service']} queue {row['queue']}: {row['sent']} sent{delayed}, {row['run']} run"
+        # "0 run" would read as an outage, although another service runs them.
+        parts = row["sent"] and f"{row['sent']} sent{delayed}", row["run"] and f"{row['run']} run"
+        yield f"{row['service']} queue {row['queue']}: {', '.join(filter(None, parts))}"
     if document["is_truncated"]:
         yield "Rows with fewer errors are left out."
 

@@ -47,7 +47,7 @@ def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any
     return {
         "servers": list(map(_server_row, outcomes["servers"])),
         "queues": [
-            queue | {name: shown_number(queue[name]) for name in ("sent", "delayed", "run")}
+            queue | {name: shown_number(queue[name] or None) for name in ("sent", "delayed", "run")}
             for queue in outcomes["queues"]
         ],
         "callees": [

@@ -5,18 +5,21 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from statistics import median_low
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.querier.types import Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+
+T = TypeVar("T")
 
 #: Enough for four runs of a weekly job, and the two that it then misses.
 HISTORY_MS: Final = 36 * MS_PER_DAY
@@ -128,19 +131,24 @@ def learn_schedule(runs: Iterable[JobRun]) -> JobSchedule | None:
     return schedule if punctual >= _MIN_PUNCTUAL * len(gaps) and chance <= _MAX_CHANCE else None
 
 
-def readable_history(reader: ProcessStateReader, sel: Selection) -> Selection:
-    """Return as much of ``HISTORY_MS`` before a selection's end as the tenant's limits allow, from a whole hour."""
+def read_weeks(reader: ProcessStateReader, sel: Selection, read: Callable[[Selection], T]) -> T:
+    """Read as much of ``HISTORY_MS`` before a selection's end as the tenant's limits allow, from a whole hour."""
     hour_ms = sel.end_ms - sel.end_ms % MS_PER_HOUR
     lengths_ms = HISTORY_MS, 29 * MS_PER_DAY, 13 * MS_PER_DAY, 6 * MS_PER_DAY, 23 * MS_PER_HOUR, MS_PER_HOUR
     ranges = [replace(sel, start_ms=hour_ms - length_ms) for length_ms in lengths_ms]
-    return next(filter(reader.querier.reads_all_of, ranges), ranges[-1])
+    for weeks in filter(reader.querier.reads_all_of, ranges[:-1]):
+        with suppress(QueryRejectedError):  # too many blocks
+            return read(weeks)
+    return read(ranges[-1])
 
 
 def read_job_runs(reader: ProcessStateReader, sel: Selection) -> dict[tuple[str, str], list[JobRun]]:
     """Return the runs of scripts or tasks by their service and name, in the weeks up to the selection's end."""
-    sel, runs = readable_history(reader, sel), defaultdict(list)
+    runs = defaultdict(list)
     names = LABEL_SERVICE_NAME, LABEL_TASK
-    calls, durations = reader.rows(sel, (CALLS, CALL_DURATION), names, MS_PER_SECOND, by_leaf=False)
+    calls, durations = read_weeks(
+        reader, sel, lambda weeks: reader.rows(weeks, (CALLS, CALL_DURATION), names, MS_PER_SECOND, by_leaf=False)
+    )
     totals_ns = {(row.labels, row.time_ms): row.total for row in durations}
     for row in calls:
         duration_ms = totals_ns.get((row.labels, row.time_ms), 0) // max(1, row.total) // NS_PER_MS

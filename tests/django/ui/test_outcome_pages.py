@@ -40,7 +40,7 @@ def test_statuses_servers_and_queues_have_the_same_figures_everywhere(tmp_path: 
         "shop -> postgresql db:5432: 100 attempts, 10 rejected, 20 failed "
         "(70 ok, 20 SQLSTATE 53300, 10 SQLSTATE 23505)",
         "shop -> http [::1]:80: 8 attempts, 0 rejected, 2 failed (8 HTTP 200, 2 then EPIPE)",
-        f"shop queue {MARKUP}: 359 sent (9 with a delay), 0 run",
+        f"shop queue {MARKUP}: 359 sent (9 with a delay)",
     ]
     for page in pages:
         assert section(page, "statuses").startswith("480 × 200 · 240 × 403 · 180 × 500 ENOSPC (no space left")
@@ -49,7 +49,7 @@ def test_statuses_servers_and_queues_have_the_same_figures_everywhere(tmp_path: 
     assert "db:5432 postgresql 100 10.0 % 20.0 % 20 × SQLSTATE 53300 (too many connections)" in section(
         dependencies, "servers"
     )
-    assert section(dependencies, "queues").endswith(f"{MARKUP} 359 9 0")
+    assert section(dependencies, "queues").endswith(f"{MARKUP} 359 9 –")
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
 from ingest.insights.findings.shortfalls.tracking import ShortfallState, track_shortfalls
 from ingest.insights.findings.shortfalls.wording import job_finding, shortfall_finding
 from ingest.insights.process_state.reader import of_service
-from ingest.insights.process_state.schedules import JobRun, read_job_runs, readable_history
+from ingest.insights.process_state.schedules import JobRun, read_job_runs, read_weeks
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.labels.selector import Matcher
@@ -68,11 +68,15 @@ def check_jobs(scope: CheckScope, last: CheckResult[JobsState]) -> CheckResult[J
 
     seen = list(recent_jobs(read_counts(reader, kinds, window, MS_PER_MINUTE, (CALLS,))))
     # This finds the jobs that ran before an upgrade or during an interruption of the check, and imported ones.
-    if is_searched := not 0 <= now_ms - state.searched_ms < 6 * MS_PER_HOUR:
-        weeks = replace(readable_history(reader, window), end_ms=now_ms - now_ms % MS_PER_HOUR - 1)
+    if is_searched := not 0 <= now_ms - state.searched_ms < MS_PER_HOUR:
+        hours = replace(window, end_ms=now_ms - now_ms % MS_PER_HOUR - 1)
         with suppress(QueryRejectedError, UnavailableError):
-            seen += recent_jobs(read_counts(reader, kinds, weeks, MS_PER_HOUR, (CALLS,)))
+            seen += recent_jobs(
+                read_weeks(reader, hours, lambda sel: read_counts(reader, kinds, sel, MS_PER_HOUR, (CALLS,)))
+            )
     jobs = watch_jobs(state.jobs, seen, read_runs, scope.resumed_ms, now_ms)
+    if not jobs and is_searched and last.state:  # lets the check end if the tenant has no calls any more
+        return CheckResult()
     findings = tuple(job_finding(job) for job in jobs if job.missed_ms)
     return CheckResult(findings, JobsState(jobs, now_ms if is_searched else state.searched_ms))
 

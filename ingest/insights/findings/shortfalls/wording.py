@@ -35,7 +35,7 @@ def shortfall_finding(shortfall: Shortfall) -> Finding:
         is_rejection = class_of(status) is StatusClass.REJECTED
         kind = SymptomKind.REJECTING if is_rejection else SymptomKind.DIVERTED
         change = f"{missing} of {expected} {'rejected' if is_rejection else 'without the usual status'}"
-        note = _note(f"Before, {round(100 * shortfall.usual_share)} % were.")
+        note = _note(f"Until then, {round(100 * (1 - shortfall.usual_share))} % had the usual status.")
     elif work.basis is Basis.SENT:
         kind, title = (
             SymptomKind.UNCONSUMED,

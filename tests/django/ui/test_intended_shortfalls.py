@@ -1,0 +1,34 @@
+"""One click says that missing work was retired, and ends its incident."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from django.test import Client
+
+from ingest.insights.findings.shortfalls.jobs import WatchedJob
+from ingest.insights.findings.shortfalls.wording import job_finding
+from tests.django.ui.test_incidents import Outage, outage, post  # noqa: F401
+from tests.support.findings.troubles import MINUTE_MS
+
+pytestmark = pytest.mark.django_db
+
+
+def test_retired_jobs_stay_silent_until_they_resume_and_stop_again(outage: Outage, client: Client) -> None:  # noqa: F811
+    def tick(minute: int, missed: int) -> list[str]:
+        missed_ms = outage.start_ms + missed * MINUTE_MS
+        times = {"interval_ms": MINUTE_MS, "started_ms": missed_ms - MINUTE_MS, "missed_ms": missed_ms}
+        outage.tick(minute, [job_finding(WatchedJob("backup", name, True, 0, **times)) for name in ("a.py", "<i>")])
+        return [payload["text"].partition("backup")[0] for payload in outage.received]
+
+    post(client, "receivers", name="chat", url="https://chat.example/hook", incidents=True)
+    assert tick(118, missed=115) == [""]
+    page = client.get("/").content.decode()
+    [(action, fields)] = re.findall(r'<form class="incident-action"[^>]*action="([^"]*)">(.*)Retired or intended', page)
+    client.post(action, {"whom": "all", "finding": re.findall(r'name="finding" value="(\w+)"', fields)})
+
+    assert "<i>" not in page
+    assert "Retired or intended" not in client.get("/").content.decode()
+    assert tick(121, missed=115) == tick(200, missed=115) == ["", "Marked as intended: "]
+    assert tick(300, missed=297) == ["", "Marked as intended: ", ""]
