@@ -13,14 +13,18 @@ import pytest
 import redis
 
 from ingest.adapters.cluster.pending_uploads import TTL_SECONDS, PendingUploads, publish_oldest
+from ingest.adapters.cluster.ring_membership import RingReaders
 from ingest.adapters.read_path.redis_sources import RedisSources, send_reply
 from ingest.adapters.redis.keys import FOREGROUND_KEY, read_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
+from ring.client import RingClient
+from ring.config import RingConfig
 from tests.integration.ring.conftest import Server
 from tests.support.cluster.cluster import wait_for
+from tests.support.ring import rings
 
 pytestmark = pytest.mark.integration
 
@@ -69,6 +73,21 @@ def read(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: floa
     )
     replies = RedisSources(client).query_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, tracker)
     return {source: reply if isinstance(reply, str) else reply.rows for source, reply in replies.items()}
+
+
+def test_a_query_stops_waiting_for_an_ingester_that_has_shut_down(server: Server, client: redis.Redis) -> None:
+    ring = RingClient(client, RingConfig())
+    for name, state in (("a", "A"), ("b", "L"), ("uploading", "L")):
+        assert ring.store.publish(rings.instance(name, [ord(name[0])], state), None, "")
+    ring.store.swap_lease("uploading", b"", b"held")
+    ring.refresh()
+    has_stopped = RingReaders(ring, None, None, 0).has_stopped
+    assert [has_stopped(name) for name in ("a", "uploading")] == [False, False]
+    with responding(server, {"a": RESPONDS, "b": HANGS, "c": HANGS}):
+        replies = RedisSources(client, read_queue, has_stopped).ask(
+            dict.fromkeys(SOURCES, REQUEST), 60, lambda _: False
+        )
+    assert (replies["a"].rows, replies["b"], replies["c"]) == (ord("a"), "has shut down", "has shut down")
 
 
 def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(

@@ -40,6 +40,25 @@ def test_a_published_entry_is_loaded_with_a_heartbeat_from_the_store_clock(store
     assert loaded.epoch
 
 
+def test_a_reset_leaves_only_the_roster_and_the_leases_in_a_new_epoch(store: RedisRingStore) -> None:
+    assert store.publish(entry("a"), None, "started")
+    store.record_commits("a", 3)
+    assert store.swap_lease("a", b"lost", b"new") == b""
+    assert store.swap_lease("a", b"", b"new") is None
+    store.update_roster(lambda roster: roster, resets_ring=True)
+    before = store.load()
+    assert (len(before.view.ring), store.commits("a")) == (1, 3)
+    store.update_roster(lambda roster: replace(roster, id="restored"), resets_ring=True)
+    after = store.load()
+    assert (len(after.view.ring), store.commits("a"), after.roster.id, store.has_lease("a")) == (
+        0,
+        None,
+        "restored",
+        True,
+    )
+    assert after.epoch not in ("", before.epoch)
+
+
 def test_a_ring_without_registrations_is_empty_and_has_a_time(store: RedisRingStore) -> None:
     loaded = store.load()
     assert len(loaded.view.ring) == 0
