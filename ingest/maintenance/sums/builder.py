@@ -119,9 +119,14 @@ class DayBuilder:
                 hashes.append(row_hashes(block, rows))
         check_distinct(*hashes)
 
-    def _merged(self, blocks: Sequence[Block], without: Iterable[HourKey]) -> list[Block]:
+    def _merged(self, blocks: Sequence[Block], without: Sequence[HourKey]) -> list[Block]:
         deletions = list(map(_deletion_of, without))
-        metas = compact(blocks, NS_PER_DAY, self.scratch, self.new_ulid, deletions=deletions) if blocks else ()
+        try:
+            metas = compact(blocks, NS_PER_DAY, self.scratch, self.new_ulid, deletions=deletions) if blocks else ()
+        except CompactionTooLargeError:  # many services with many releases have more series than one job can take
+            if not (half := len(blocks) // 2):
+                raise
+            return self._merged(blocks[:half], without) + self._merged(blocks[half:], without)
         return [Block(self.scratch / meta.ulid, meta) for meta in metas]
 
     def _opened(self, sources: Sequence[BlockSpan]) -> Iterator[Block]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import random
 import shutil
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -25,6 +27,7 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.storage.merge.bounds import Bounds
 from ingest.storage.merge.duplicates import NO_ROWS
 from ingest.wiring import compaction, processes
 from tests.support.model.deployment import INGESTERS
@@ -208,3 +211,14 @@ def test_sums_that_would_save_little_are_not_stored_or_tried_again(site: Site, m
     site.settle()
     assert site.check().keys() == {"profiles"}
     assert site.update_sums() == 0
+
+
+@pytest.mark.slow
+def test_a_day_with_too_many_series_for_one_block_gets_several(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.settle()
+    series = max(json.loads(file.read_text())["stats"]["series"] for file in site.files("sums.json"))
+    SumRecord.objects.all().delete()
+    monkeypatch.setattr(builder, "compact", partial(builder.compact, bounds=Bounds(series=series - 1)))
+    site.update_sums()
+    assert len(site.files("sums.json")) > 2
+    assert site.check().keys() == site.check(GAUGES[0]).keys() == {"sums"}
