@@ -16,6 +16,7 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.incidents import IncidentsQuery
+from ingest.insights.findings.causes import Wait
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.wording import cause, duration, effects, headline, period_ms, plain, symptom_path
 from ingest.profiles.reasons import Rejection
@@ -60,6 +61,7 @@ def incident_notices(page: FleetPage, service: str) -> list[dict[str, Any]]:
             "cause": plain(cause(incident.culprit)),
             "effects": plain(effects(incident)),
             "is_severe": incident.is_severe,
+            "is_muted": incident.is_muted,
             "address": page.link("/incidents", {"id": incident.id}),
         }
         for incident in ongoing
@@ -91,6 +93,7 @@ def incident_cards(
                 "effects": plain(effects(incident)),
                 "since": as_datetime(period_ms(incident)[0]),
                 "ended": incident.ended_ms and as_datetime(period_ms(incident)[1]),
+                "is_muted": incident.is_muted,
                 "is_unobserved": incident.is_unobserved,
                 "is_intended": incident.is_intended,
                 "intended_findings": [symptom.finding for symptom in current] if may_be_intended else [],
@@ -126,6 +129,7 @@ def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, A
             and finding["handler"] in (None, symptom.handler)
         ):
             # A comparison of releases knows more, such as the added queries or the upgraded package.
-            row = {**row, **finding} if finding["is_release"] else {**finding, **row}
+            knows_more = finding["is_release"] and symptom.cause.wait is not Wait.LOOP
+            row = {**row, **finding} if knows_more else {**finding, **row}
             del unused[symptom.finding]
         yield {"text": "", **row, "since": None, "service": "" if symptom.service == subject else symptom.service}

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.kinds import SymptomKind
+from ingest.insights.findings.scope import environment_matcher
 from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
 from ingest.insights.incidents.servers import read_hanging_server, read_outcome_cause
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
@@ -113,6 +114,10 @@ def _read(reader: ProcessStateReader, tenant: str, symptom: Symptom, now_ms: int
         sel, start_ms=symptom.episode_ms - ONSET_MS, end_ms=min(end_ms, symptom.episode_ms + ONSET_MS)
     )
     labels = _read_labels(reader, dataclasses.replace(onset, profile_type=CALLS if symptom.evidence else RESIDENT))
+    sel, onset = (
+        dataclasses.replace(part, matchers=(*part.matchers, environment_matcher(symptom.is_muted)))
+        for part in (sel, onset)
+    )
     if handler is None or symptom.traits.is_shortfall or symptom.kind in (SymptomKind.QUEUED, SymptomKind.DYING):
         return Diagnosis(read_ms=now_ms, labels=labels)
     if symptom.kind is SymptomKind.FAILING:

@@ -236,8 +236,8 @@ def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
         yield "line", service, cause.site, cause.operation
     if symptom.kind is SymptomKind.FAILING and cause.exception and not cause.destination:
         yield "exception", service, cause.exception
-    if symptom.is_death and cause.host:
-        yield "deaths on a host", cause.host
+    if symptom.is_death and cause.host:  # what kills processes from outside makes none of them raise
+        yield "deaths on a host", cause.host, bool(cause.exception) and not cause.is_memory
     if symptom.is_death and cause.site and cause.site.line:  # each service may have its own copy of the file
         yield "deaths at a line", cause.site.function, cause.site.position, cause.exception
     if symptom.kind in (SymptomKind.QUEUED, SymptomKind.UNCONSUMED):

@@ -226,6 +226,7 @@ def _ending(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms
     """Close an incident without findings once its calls succeed, or once they have had enough time to."""
     is_overdue = now_ms - incident.quiet_ms >= RECURRENCE_MS
     may_recur = not incident.fired_ms or incident.culprit.episodes >= RECURRING_EPISODES
+    may_recur |= incident.culprit.cause.is_memory  # a restart does not end a leak
     if not is_overdue and (may_recur or now_ms - incident.quiet_ms < CLOSING_MS):
         return incident
     lead = incident.described[0]

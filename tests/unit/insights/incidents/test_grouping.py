@@ -76,6 +76,7 @@ CASES = {
     "services die together at one line, or on one host": [
         [outage(FindingKind.DOWN, service, host=service) for service in "abc"],
         [outage(FindingKind.DOWN, service, host="web-1", site=None) for service in "def"],
+        [outage(FindingKind.DOWN, "bug", host="web-1", exception="KeyError")],
         [outage(FindingKind.DOWN, "later", START_MS + 5 * MINUTE_MS, host="web-1")],
     ],
     "unknown hosts are not the same host": [[outage(FindingKind.DOWN, service, site=None)] for service in "xy"],
