@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
@@ -14,6 +15,7 @@ from ingest.insights.releases.analysis.call_summary import describe_handler
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
+from ingest.insights.service_stats.services import with_calls
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.time_units import MS_PER_HOUR
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
@@ -39,11 +41,14 @@ _MAX_DIFFERENCES: Final = 2
 def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     """Return the verdict on the release, as ``phlare compare`` gives it, and the list of the range's releases."""
     page, service = scope.page, scope.service
+    timed = service  # has the histograms of only one release
+    if len(service.activity.releases) > 1:
+        [timed] = with_calls(page.reader, scope.whole, [service], by_handler=False)
     context: dict[str, Any] = {
-        "has_calls": bool(service.summary("").calls),
+        "has_calls": any(summary.calls for summary in service.calls.values()),
         "history": [
             {
-                **call_figures(service.summary(one.name)),
+                **call_figures(replace(service.summary(one.name), histogram=timed.summary(one.name).histogram)),
                 "name": one.name,
                 "first": as_datetime(one.start_ms),
                 "last": as_datetime(min(one.end_ms, service.end_ms)),

@@ -57,8 +57,7 @@ def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     scope = ServiceScope.of(page)
     if scope is None:
         return {}
-    shown = "" if page.given.get("tab") == "releases" else scope.release
-    [summary] = with_calls(page.reader, scope.whole, [scope.service], by_handler=True, release=shown)
+    [summary] = with_calls(page.reader, scope.whole, [scope.service], by_handler=True, release=scope.release)
     scope = replace(scope, service=summary)
     types = scope.service.types
     is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}

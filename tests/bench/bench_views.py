@@ -6,7 +6,7 @@ data. They take turns, and their periodic jobs are suspended.
 
 Each view is first opened for another endpoint and a short range, which loads the code and stores the verdict. It is
 then measured several times, each for a range and an endpoint that were not queried before. The figure is the median,
-and the note has the first time, when no block of the range was open yet.
+and the note has the first time, when fewer samples were cached.
 """
 
 from __future__ import annotations

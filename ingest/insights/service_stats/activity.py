@@ -13,9 +13,11 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
 
-from ingest.insights.calls.steps import SHORT_PERIOD_MS
+from ingest.insights.calls.steps import SHORT_PERIOD_MS, totals_by_type
 from ingest.insights.service_stats.reader import PageReader, including
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.querier.totals import Totals
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
@@ -121,6 +123,20 @@ def read_activity(reader: PageReader, sel: Selection, services: Collection[str])
     return activities
 
 
+def read_fine_activities(
+    reader: PageReader, sel: Selection, services: Mapping[ProfileType, Collection[str]]
+) -> dict[ProfileType, dict[str, ServiceActivity]]:
+    """Like :func:`read_activity` for a range of minutes, with one query for the services of several types."""
+    if not services:
+        return {}
+    sel = including(sel, {name for names in services.values() for name in names})
+    tables = reader.log.value(totals_by_type(reader.querier, sel, list(services), _FINE_MS, reader.by_release))
+    return {
+        kind: _activities(reader, sel, services[kind], _FINE_MS, totals)
+        for kind, totals in zip(services, tables, strict=True)
+    }
+
+
 def read_short_periods(
     reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
 ) -> dict[str, tuple[int, int]]:
@@ -151,6 +167,12 @@ def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[R
 
 def _read(reader: PageReader, sel: Selection, services: Collection[str], step_ms: int) -> dict[str, ServiceActivity]:
     totals = reader.log.value(reader.querier.totals(including(sel, services), step_ms, reader.by_release))
+    return _activities(reader, sel, services, step_ms, totals)
+
+
+def _activities(
+    reader: PageReader, sel: Selection, services: Collection[str], step_ms: int, totals: Totals
+) -> dict[str, ServiceActivity]:
     keys = [
         (label_value(labels, LABEL_SERVICE_NAME), label_value(labels, reader.release_label)) for labels in totals.groups
     ]

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.service_stats.activity import ServiceActivity, read_activity, step_of
+from ingest.insights.service_stats.activity import ServiceActivity, read_fine_activities, step_of
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, ServiceSummary, with_calls
 from ingest.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
@@ -62,7 +62,7 @@ def read_recent(reader: PageReader, sel: Selection, services: Collection[Service
     for service in services:
         for kind in {service.main_type, CALLS} & service.types.every:
             names[kind].append(service.name)
-    activities = {kind: read_activity(reader, replace(uploaded, profile_type=kind), names[kind]) for kind in names}
+    activities = read_fine_activities(reader, uploaded, names)
     pulses = {}
     for service in with_calls(reader, recent, services, by_handler=False):
         calls, main = service.summary(""), activities[service.main_type].get(service.name, ServiceActivity())
@@ -104,9 +104,7 @@ def read_trends(reader: PageReader, sel: Selection, services: Collection[Service
         return sums
 
     timed = replace(sel, matchers=(*sel.matchers, *reader.calls.kinds(sel).with_latency))
-    counts, durations = reader.querier.both(
-        lambda: read(sel, (CALLS, FAILURES, BUCKET_CALLS)), lambda: read(timed, (CALL_DURATION, CALLS))
-    )
+    counts, durations = read(sel, (CALLS, FAILURES, BUCKET_CALLS)), read(timed, (CALL_DURATION, CALLS))
     trends = {}
     for service in services:
         calls, failures, calls_with_outcome = counts[service.name]
