@@ -104,6 +104,7 @@ def test_three_agreeing_replicas_are_read_from_one_without_requesting_ids() -> N
 def test_rotation_changes_the_replica_but_not_the_rows(rotation: int) -> None:
     rows = frozenset({(1, 10, 100), (2, 10, 102)})
     parts = [Held(owner, f"head-{owner}", owner, rows) for owner in ("a", "b", "c")]
+    assert [source for source, _ in make_plan(list(map(digest_of, parts)), rotation).whole] == ["abca"[rotation]]
     counted, _ = carry_out(parts, rotation)
     assert counted == Counter(dict.fromkeys(rows, 1))
 

@@ -113,6 +113,7 @@ def test_incomplete_read_ends_when_all_sources_have_responded() -> None:
 
 
 def test_negative_delay_and_zero_quorum_are_rejected() -> None:
+    assert QuorumReadTracker([QuorumGroup("a", ("a",))], 1, hedge_seconds=0).started(0).ask == ("a",)
     with pytest.raises(ValueError, match="must not be negative"):
         QuorumReadTracker(groups("a1"), 1, -0.1)
     with pytest.raises(ValueError, match="at least one source"):

@@ -87,6 +87,31 @@ def test_an_intact_disk_starts_no_repair(site: Site) -> None:
         assert site.a.replica.commits == site.a.disk.commits == site.operator.commits("a") == commits
         site.a.replica.committed()
         site.a.replica.sync()
+        assert site.operator.commits("a") == commits + 1
+
+
+def test_a_commit_whose_acks_were_never_sent_is_no_loss(site: Site) -> None:
+    site.a.replica.committed()
+    assert Process(site, "a", site.a.disk).serve().replica.commits == 1
+    assert site.repairs() == {}
+
+
+def test_a_new_member_is_recorded_without_data(site: Site) -> None:
+    Process(site, "c").serve(is_damaged=True)
+    assert (site.member("c"), site.repairs()) == (RosterMember("2", "here"), {})
+
+
+def test_an_older_disk_that_is_also_damaged_still_counts_as_unreplicated(site: Site) -> None:
+    Process(site, "a", Disk(pending=HEAD)).serve(is_damaged=True)
+    assert site.member("a").replications == {CONFIGURED, UNREPLICATED}
+
+
+def test_each_absent_member_starts_its_own_upload(site: Site) -> None:
+    for flushes, name in enumerate("cd", 1):
+        Process(site, name).serve()
+        site.wait(0, site.a)
+        site.wait(16, site.a)
+        assert site.a.flushes == flushes
 
 
 @pytest.mark.parametrize("has_data", [False, True])
@@ -229,6 +254,9 @@ def test_a_move_is_recorded_before_it_is_published_and_only_once(site: Site) -> 
     assert (site.repairs().keys(), site.member("a").zone) == ({"a", "b"}, "a")
     site.a.replica.sync(replace(entry, tokens=(2**32 - 1,)))
     assert site.content.roster == moving
+    site.operator.publish(replace(entry, tokens=(2,)), entry, "")
+    site.a.replica.sync()
+    assert site.member("b").repair != moving.members["b"].repair, "the publication restarts the wait"
 
 
 @pytest.mark.parametrize("factor", [1, 2])
@@ -302,6 +330,7 @@ def test_a_start_resets_an_outdated_redis_and_a_departed_member_stays_away(site:
     site.b.replica.leave()
     site.content = outdated
     Process(site, "c")
+    assert site.content.roster.id not in ("", None, outdated.roster.id)
     assert (site.content.entries, list(site.content.roster.members)) == ({}, ["a"])
 
 
@@ -324,3 +353,11 @@ def test_a_change_that_was_lost_after_the_last_renewal_is_restored(site: Site) -
     site.b.replica.sync()
     assert site.member("a").replications == {CONFIGURED, OTHER}
     assert site.content.roster.id not in ("", None, roster.id)
+
+
+def test_a_write_during_the_upload_of_its_kind_needs_another_upload(site: Site) -> None:
+    for head in ("first", "second"):
+        site.a.disk.pending = frozenset({head})
+        assert site.a.replica.admit(OTHER, needs_lease=True)
+        site.wait(OLD_SETTINGS_SECONDS, site.a)
+        assert OTHER in site.member("a").replications

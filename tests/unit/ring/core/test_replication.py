@@ -17,6 +17,7 @@ from ring.core.replication import (
     RejectionKind,
     ReplicaSet,
     RingRejection,
+    RingRules,
     nothing_is_lost,
     quorum_set,
 )
@@ -330,3 +331,14 @@ def test_fifty_series_have_three_replicas_each_on_the_instances_of_the_shard(siz
     assert len(holders) == 3 * SERIES
     assert len(set(holders)) == instances
     assert set(holders) == set(shard.ring.instances)
+
+
+@pytest.mark.parametrize("factor", [1, 2, 3, 4, 5])
+@pytest.mark.parametrize("has_zones", [False, True])
+def test_a_read_may_lack_as_many_failure_domains_as_cannot_form_a_quorum(factor: int, has_zones: bool) -> None:
+    zones = {"a0": "a", "a1": "a", "b0": "b", "c0": "c", "x": "", "y": ""}
+    domains = RingRules(factor, has_zones).failure_domains(zones)
+    for size in range(4):
+        for missing in combinations([*zones, "p", "q"], size):  # the last two are not in the ring
+            lost = {name[0] if has_zones else name for name in missing}
+            assert nothing_is_lost(missing, domains, factor) == (2 * len(lost) <= factor)
