@@ -70,7 +70,7 @@ def open_row(page: Page) -> Locator:
 
 
 def seconds(text: str) -> float:
-    size = parse_stored_duration(text.lstrip("\N{MINUS SIGN}").replace("\N{EN DASH}", "0"))
+    size = parse_stored_duration(text.lstrip("~\N{MINUS SIGN}").replace("\N{EN DASH}", "0"))
     assert size is not None, text
     return -size if text.startswith("\N{MINUS SIGN}") else size
 
