@@ -86,14 +86,14 @@ def blocks_the_loop(stage: Stage) -> Event:
 
 
 def fails_until_the_night(stage: Stage) -> Event:
-    """No call follows the last failure."""
+    """The clients leave gradually, and no call follows the last failure."""
     length = stage.minutes(7, 10)
 
     def apply(state: ServiceState, age: int) -> None:
         state.routes[stage.route.path].failure_rate = 1.0
-        state.load *= age < length
+        state.load *= min(1, max(0, 1 - (age - length) / (10 * MINUTE)))
 
-    return stage.event(length + 82 * MINUTE, apply, is_fault=True, route=stage.route.path)
+    return stage.event(length + 92 * MINUTE, apply, is_fault=True, route=stage.route.path)
 
 
 def crashes_at_boot(stage: Stage, services: Sequence[str] = ()) -> Event:
