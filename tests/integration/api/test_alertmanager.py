@@ -151,6 +151,20 @@ def test_an_incident_is_silenced_announced_and_resolved_through_alertmanager(clu
     assert "inventory.py:17" in opening["commonAnnotations"]["summary"]
 
 
+def test_alertmanager_has_both_severities_of_an_escalated_incident_until_it_ends(cluster: Cluster) -> None:
+    tenant = Tenant(cluster, "worse")
+
+    def severities() -> set[str]:
+        return {alert["labels"]["severity"] for alert in tenant.get(f"{API}/alerts")}
+
+    with serving(ScriptedResponse(200)) as chat:
+        assert tenant.load(config("webhook", url=f"{chat.url}/hook"))[0] == 201
+        cluster.call(store_cascade, tenant.name, True)
+        wait_for(lambda: severities() == {"warning", "critical"}, 120, "Alertmanager has both alerts")
+        cluster.call(close_cascade, tenant.name)
+        wait_for(lambda: not severities(), 120, "both are resolved")
+
+
 def test_a_webhook_gets_the_same_messages_as_from_alertmanager(cluster: Cluster) -> None:
     """Three alerts of one name, from two rule groups, resolve one after the other."""
     tenant = Tenant(cluster, "compared")

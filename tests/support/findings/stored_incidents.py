@@ -25,12 +25,13 @@ def store_findings(tenant: str, judged_ms: int, findings: Sequence[Finding] = ()
     finding_records.save(tenant, finding_records.read_state(tenant), {row.key: row for row in rows})
 
 
-def store_cascade(tenant: str) -> str:
-    """Store an ongoing incident whose opening message was accepted ten minutes ago. Return its id."""
+def store_cascade(tenant: str, has_escalated: bool = False) -> str:
+    """Store an ongoing incident whose messages were accepted ten minutes ago. Return its id."""
     fired_ms = time.time_ns() // 10**6 - 10 * MINUTE_MS
     [incident] = track([], linked(cascade(10, fired_ms - 10 * MINUTE_MS), fired_ms), lambda _: True, fired_ms)
+    incident = replace(incident, escalations_ms=(fired_ms,) * has_escalated)
     incident_records.save(tenant, [], [incident], _subscribers(tenant), fired_ms)
-    IncidentDelivery.objects.filter(incident__tenant=tenant).update(sent_ms=fired_ms)
+    IncidentDelivery.objects.filter(incident__tenant=tenant).update(sent_ms=fired_ms, escalation=0b11 * has_escalated)
     return incident.id
 
 
