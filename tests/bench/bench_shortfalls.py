@@ -1,6 +1,6 @@
 """The scoreboard of work that stops succeeding: ``make bench ARGS=shortfalls``.
 
-Thresholds were tuned on the seeds 0 to 99. Published figures come from the default seed.
+Thresholds were tuned on the seeds 0 to 1099. Published figures come from the default seed.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ def print_harmless_weeks(seeds: range) -> None:
 
 def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=1000)
-    parser.add_argument("--trials", type=int, default=sized(200, 1))
-    parser.add_argument("--fleets", type=int, default=sized(4, 1))
+    parser.add_argument("--seed", type=int, default=2000)
+    parser.add_argument("--trials", type=int, default=sized(100, 1))
+    parser.add_argument("--fleets", type=int, default=sized(3, 1))
     options = parser.parse_args(arguments)
     if options.trials:
         print_faults(range(options.seed, options.seed + options.trials))

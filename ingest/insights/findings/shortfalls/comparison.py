@@ -31,6 +31,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
     RATE_ERRORS,
     REPLACED_ERRORS,
     STOPPED_SHARE,
+    TRICKLE_SHARE,
 )
 from ingest.insights.findings.thresholds import MIN_BAD_CALLS
 from ingest.profiles.outcomes import blames_server
@@ -47,6 +48,7 @@ class Onset(NamedTuple):
     usual_rate: float  #: successes per minute
     usual_share: float  #: of the expected work, the part that is missing anyway
     share: float  #: the part that has been missing since
+    has_faded: bool = False  #: a rate has reached zero gradually, as in the evening, or when a DNS record expires
 
 
 def find_onset(series: WorkSeries, observed: F64, is_of_server: bool = False) -> Onset | None:
@@ -64,6 +66,9 @@ def find_onset(series: WorkSeries, observed: F64, is_of_server: bool = False) ->
     if point is None:
         return None
     start = int(point.since.starts[0]) // MS_PER_MINUTE
+    if series.expected is None and (stops := true_runs(missing >= STOPPED_SHARE * expected)):
+        # A lull before a complete stop is not a part of it.
+        start = max(start, stops[-1].start - 1) if observed[stops[-1]].sum() >= _EDGE else start
     # Over the whole time, a task that runs in a later minute is not missing. The first minute is partly a usual one.
     later = slice(start + (len(point.since) > 1), None)
     share = 1 - float(succeeded[later].sum() / expected[later].sum())
@@ -81,7 +86,10 @@ def find_onset(series: WorkSeries, observed: F64, is_of_server: bool = False) ->
     before = slice(max(first, start - BASELINE_MINUTES), start)
     before = before if succeeded[before].sum() >= BASELINE_MINUTES else slice(first, start)
     onset = Onset(start, _rate(succeeded, observed, before), point.usual.mean, share)
-    return onset if onset.usual_rate and _has_lost_successes(series, observed, onset, before, is_of_server) else None
+    if onset.usual_rate and _has_lost_successes(series, observed, onset, before, is_of_server):
+        return onset
+    has_faded = series.expected is None and share >= 1 - TRICKLE_SHARE and onset.usual_rate >= BUSY_RATE
+    return onset._replace(has_faded=True) if has_faded else None
 
 
 def has_recovered(succeeded: F64, expected: F64, usual_share: float, calls: int = 12) -> bool:

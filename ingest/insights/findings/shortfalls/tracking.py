@@ -225,7 +225,7 @@ class _Tracker:
         """Return what earlier days say about a fall, or None if it has a harmless or a better explanation."""
         work = shortfall.work
         minutes, has_stopped = _observed(self.counts, work)[onset.step + 1 :].sum(), shortfall.share >= STOPPED_SHARE
-        is_whole = has_stopped and work.handler is None
+        is_whole = has_stopped and work.handler is None and not onset.has_faded
         is_resuming = _observed(self.counts, work)[self.counts.step_at(shortfall.last_ms - 1) + 1 :].any()
         if is_resuming or not shortfall.is_running or minutes < (STOPPED_RATE_MINUTES if is_whole else RATE_MINUTES):
             return None
@@ -240,7 +240,9 @@ class _Tracker:
             return None
         if work.is_of_tasks and (shortfall.utilization or 0) >= BUSY_UTILIZATION:
             return None
-        if not is_whole and (shortfall.usual_rate < BUSY_RATE or (work.handler and not has_stopped)):
+        if not is_whole and (
+            shortfall.usual_rate < BUSY_RATE or (work.handler and (onset.has_faded or not has_stopped))
+        ):
             return None
         if minutes > BASELINE_MINUTES and shortfall.share < 1 - TRICKLE_SHARE:  # the daily cycle, by then
             return None
@@ -249,7 +251,9 @@ class _Tracker:
         if self._have_senders_ended(shortfall, onset.step) or (not is_whole and self._was_changed(work, onset.step)):
             return None
         precedent = self._precedent(shortfall)
-        is_early = precedent is Precedent.UNKNOWN and (minutes < RATE_MINUTES or work.handler is not None)
+        is_early = precedent is Precedent.UNKNOWN and (
+            minutes < RATE_MINUTES or work.handler is not None or onset.has_faded
+        )
         return None if is_early else precedent
 
     def _have_senders_ended(self, shortfall: Shortfall, step: int) -> bool:

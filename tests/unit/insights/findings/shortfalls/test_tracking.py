@@ -130,6 +130,13 @@ def test_requests_that_stop_are_compared_with_the_same_weekday(load_last_week: i
     assert fleet.history_reads <= 9
 
 
+def test_requests_that_fade_are_reported_if_earlier_days_were_busy() -> None:
+    fleet, onset = shop(3 * DAY), 2 * DAY + 12 * HOUR
+    fleet.serve("shop", "GET /", fleet.arrivals(60 * ((onset + 10 - fleet.minutes) / 10).clip(0, 1)))
+
+    assert len(texts(fleet, onset)) == 1
+
+
 def test_a_misspelt_address_or_queue_is_compared_with_the_one_that_it_replaced() -> None:
     fleet = shop(restarts=(ONSET,))
     before, after = 20 * (fleet.minutes < ONSET), 20 * (fleet.minutes >= ONSET)
