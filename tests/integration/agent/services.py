@@ -62,8 +62,11 @@ def shown_shares(
 
         end = time.monotonic() + skipped_seconds
         while time.monotonic() < end:
-            send()
-            sent += 1
+            if costs.read_bytes().count(b"\n") >= sent:
+                send()
+                sent += 1
+            else:  # a slow queue worker must not begin the measurement with a backlog
+                time.sleep(_REQUEST_SECONDS)
         first_sample = len(receiver.samples) if skipped_seconds else 0
         for _ in range(count):
             send()
