@@ -52,7 +52,13 @@ _CHUNK = {"nodes": [{"id": 1, "callFrame": _CALL}, {"id": 2, "parent": 1, "callF
 _TRACE = [{"name": "ProfileChunk", "ph": "P", "args": {"data": {"cpuProfile": _CHUNK, "timeDeltas": [1, 2, 3]}}}]
 _PERF = b"shop 4711 [002] 81.25: 250000 cycles:u: \n\t1f main+0x21 (/srv/shop)\n\t2f [unknown] (/lib/libc.so.6)\n"
 #: Recordings that are not seeds: one in a recognized but unsupported format, and those that are not profile files.
-_REJECTED = ("memray.stats.json", "opentelemetry-metrics.pb", "prometheus.snappy", "varying_load.parquet")
+_REJECTED = (
+    "memray.stats.json",
+    "opentelemetry-metrics.pb",
+    "prometheus.snappy",
+    "varying_load.parquet",
+    "upgrades.msgpack.xz",
+)
 _FLAMEBEARER = (
     b'{"version":1,"flamebearer":{"names":["total","a","b"],"levels":[[0,3,0,0],[0,3,1,1],[1,2,2,2]],"numTicks":3},'
     b'"metadata":{"format":"single","units":"samples","name":"cpu"}}'
