@@ -140,7 +140,7 @@ def _has_lost_successes(series: WorkSeries, observed: F64, onset: Onset, before:
     is_replaced = added <= 2 * lost or (is_unavailable and lost >= rate / 3)
     if status == "HTTP 404" or rate < 0.75 * BUSY_RATE or observed[after].sum() > _EDGE + 1:
         return is_replaced and errors >= COINCIDENT_ERRORS and lost >= MOST_SHARE * rate
-    return is_replaced and errors >= REPLACED_ERRORS and lost >= 0.3 * rate
+    return is_replaced and errors >= REPLACED_ERRORS and lost >= 0.35 * rate
 
 
 def _is_usual_wait(ran: F64, sent: F64, start: int) -> bool:

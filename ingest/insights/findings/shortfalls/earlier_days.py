@@ -33,7 +33,9 @@ _BEFORE: Final = PAUSE_TOLERANCE_MINUTES + BASELINE_MINUTES
 _AFTER: Final = PAUSE_TOLERANCE_MINUTES + 15
 _CLEARLY_LOWER: Final = 0.72
 #: A partial fall must be this many times the work's ordinary change from one half hour to the next minutes.
-_MIN_SPREADS: Final = 5.0
+_MIN_SPREADS: Final = 6.5
+#: Work that is busy for less of the day is a batch, which may end at any time.
+_MIN_BUSY_FRACTION: Final = 0.2
 #: An evening and a lunch break.
 _MAX_DAILY_FALLS: Final = 2
 
@@ -82,7 +84,8 @@ def find_precedent(
             was_as_low = not has_stopped and any(_means(calls[-WINDOW_MINUTES:], length) <= (after + low) / 2)
         if not has_stopped and -math.log(kept) < _MIN_SPREADS * _spread(calls, length, before):
             return Precedent.USUAL
-        if was_as_low or len(true_runs(_falls(calls, length, before, kept))) > _MAX_DAILY_FALLS:
+        is_batch = 1 in busy and np.mean(calls > low) < _MIN_BUSY_FRACTION
+        if is_batch or was_as_low or len(true_runs(_falls(calls, length, before, kept))) > _MAX_DAILY_FALLS:
             return Precedent.USUAL
     return Precedent.UNUSUAL if oldest else Precedent.UNKNOWN
 

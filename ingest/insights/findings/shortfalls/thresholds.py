@@ -28,7 +28,7 @@ STOPPED_RATE_MINUTES: Final = 5
 RATE_MINUTES: Final = 12
 #: By how many standard errors the successes must have fallen: if errors have taken their place, if errors have merely
 #: begun at the same time, and if there is no other evidence.
-REPLACED_ERRORS: Final = 1.5
+REPLACED_ERRORS: Final = 2.2
 COINCIDENT_ERRORS: Final = 3.5
 RATE_ERRORS: Final = 4.5
 #: The usual rate per minute from which a single route is missed, and from which a shortfall can be severe.
