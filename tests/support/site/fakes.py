@@ -285,6 +285,9 @@ class MemoryQuerier:
     def bounds(self, sel: Selection) -> tuple[int, int]:
         return sel.start_ms, sel.end_ms
 
+    def reads_all_of(self, sel: Selection) -> bool:
+        return True
+
     def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         return self._result(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
 
