@@ -36,6 +36,9 @@ class ReadSources:
         """Adopt the current version of the ring. Return False if the ingesters must be queried again because of it."""
         previous, current = self._read_set, self._read_set.newer()
         if current is None:
+            # An earlier attempt may have planned to read from an ingester that had already left the ring.
+            members = {BUCKET, *previous.instances, *(source.name for source in previous.missing)}
+            self._lost = {name: reason for name, reason in self._lost.items() if name in members}
             return True
         self._read_set = current
         failed = self._lost.keys() & {BUCKET, *current.instances} - {source.name for source in previous.missing}
