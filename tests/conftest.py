@@ -23,6 +23,8 @@ from hypothesis import HealthCheck, settings
 from tests.ci.stages import BY_NAME, ROOT, Stage, stage_of
 
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
+#: A test that takes less belongs in ``make test``.
+QUICK_SECONDS = 0.5
 #: Folders whose files all share one cluster.
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
 #: Cluster fixtures that files in any folder may share.
@@ -69,6 +71,7 @@ def cases_dir(corpus_dir: Path) -> Path:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--stage", choices=list(BY_NAME), help="run only the tests of this stage of CI")
+    parser.addoption("--check-slow", action="store_true", help="fail quick tests that are marked slow")
 
 
 def _stage(config: pytest.Config) -> Stage | None:
@@ -155,11 +158,15 @@ def _has(item: pytest.Item, marker: str) -> bool:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
-    """Turn a skip into a failure where nothing may be skipped."""
+    """Turn a skip into a failure where nothing may be skipped, and on request a quick test that is marked slow."""
     report = yield
     if NO_SKIPS and report.skipped and not hasattr(report, "wasxfail") and not _lacks_corpus(report):
         report.outcome = "failed"
         report.longrepr = f"skipped, and NO_SKIPS forbids it: {report.longrepr}"
+    is_quick = report.when == "call" and report.passed and report.duration < QUICK_SECONDS
+    if is_quick and _has(item, "slow") and item.config.getoption("check_slow"):
+        report.outcome = "failed"
+        report.longrepr = f"marked slow, but took {report.duration:.2f} s"
     return report
 
 

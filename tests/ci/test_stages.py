@@ -40,14 +40,12 @@ def stages_by_test() -> dict[str, str]:
     return {test: stages for _, stages, test in lines}
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_every_test_belongs_to_exactly_one_stage(stages_by_test: dict[str, str]) -> None:
     assert {test: stages for test, stages in stages_by_test.items() if stages not in BY_NAME} == {}
     assert set(stages_by_test.values()) == {name for name, stage in BY_NAME.items() if stage.paths}
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "part",

@@ -24,7 +24,7 @@ from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
 from tests.support.querying.memory_sources import TENANT
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 SHOP, RANGE = '{service_name="shop"}', {"from": START_MS, "until": START_MS + HOUR_MS}
 SEARCH, EXPORT = Route("/<b>search", 0.5, 90), Route("export", 0.1, 400, 900, 7)
@@ -47,6 +47,7 @@ def per_call(deployment: InProcessDeployment, query: str, kind: str = CPU.id) ->
     return basis["calls"] and graph["total"] / basis["calls"], basis
 
 
+@pytest.mark.slow
 def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(tmp_path: Path) -> None:
     before, after = Route("/cart", 2, 21, 30), Route("/cart", 1, 38, 50, 41)
     traffic = Traffic(START_MS).run((0, 1200), [before, SEARCH], pod="a", version="1.4")

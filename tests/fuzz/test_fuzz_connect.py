@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import json
 
-import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -14,8 +13,6 @@ from ingest.api.proto import push_pb2
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode
 from tests.django.api.conftest import Site, site
 from tests.support.profiles.pprof import pprof
-
-pytestmark = pytest.mark.slow
 
 __all__ = ["site"]
 

@@ -17,8 +17,6 @@ from ingest.profiles.reasons import Reason, Rejection
 from tests.fuzz.mutations import mutate, seeds
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, message, number, packed
 
-pytestmark = pytest.mark.slow
-
 SEEDS = seeds()
 LARGEST = ANY_TIME.max_profile_size_bytes
 
@@ -127,6 +125,7 @@ for name, make in fuzz.BOMBS.items():
 _MEMORY_FACTOR = 64
 
 
+@pytest.mark.slow
 def test_a_bomb_is_rejected_within_time_and_memory_limits() -> None:
     run = subprocess.run([sys.executable, "-c", _MEASURE], capture_output=True, text=True, check=True)
     found = {name: (int(used), float(seconds)) for name, used, seconds in map(_fields, run.stdout.splitlines())}

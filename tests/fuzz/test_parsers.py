@@ -30,7 +30,6 @@ def known() -> Iterator[dict[str, Target]]:
         yield found
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", INPUTS)
 def test_damaged_input_is_parsed_or_rejected_cleanly(known: dict[str, Target], name: str) -> None:

@@ -20,8 +20,6 @@ from tests.support.site.fakes import UnusedLimits
 from tests.support.site.routes import ROWS, Kind, Persona, Row
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
-pytestmark = pytest.mark.slow
-
 TYPE = f"process_cpu:{CPU[0].name}:{CPU[0].unit}:{CPU_PERIOD.name}:{CPU_PERIOD.unit}"
 START_MS = NOW_MS - HOUR_MS // 2
 #: Appears in the names, values and stacks of all data of ``ours``, and nowhere else.
@@ -130,6 +128,7 @@ def everything(response: HttpResponse) -> str:
 TESTED = [row for row in ROWS if row.kind is not Kind.STAFF or row.method == "GET"]
 
 
+@pytest.mark.slow
 def test_no_response_leaks_tenant_data(stored: Site) -> None:
     callers = [(Persona.STRANGER, tenant) for tenant in ("ours", "ours|theirs", "", "theirs")]
     callers += [(other, "ours") for other in (Persona.ANONYMOUS, Persona.EXPIRED_TOKEN, Persona.PUSH_TOKEN)]

@@ -31,8 +31,6 @@ from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.counters import counted
 from tests.support.site.routes import Persona
 
-pytestmark = pytest.mark.slow
-
 LABELS = "/api/v1/labels"
 STRANGER = Actor("stranger", "192.0.2.7")
 

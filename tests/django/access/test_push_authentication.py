@@ -26,8 +26,6 @@ from tests.support.formats.datadog import recorded
 from tests.support.profiles.pprof import pprof
 from tests.support.site.routes import Persona
 
-pytestmark = pytest.mark.slow
-
 BODY = push_request(pprof()).SerializeToString()
 
 

@@ -8,8 +8,6 @@ from django.http import HttpResponse
 from tests.django.access.conftest import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, SIGN_IN, UNKNOWN, Kind, Persona, admin_paths, expected
 
-pytestmark = pytest.mark.slow
-
 
 def verdict(response: HttpResponse) -> str:
     """Classify a response as an access outcome."""

@@ -17,8 +17,6 @@ from ingest.profiles.reasons import ConnectCode
 from tests.django.access.conftest import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, UNKNOWN, Persona, expected
 
-pytestmark = pytest.mark.slow
-
 KINDS = {row.route: row.kind for row in ROWS}
 #: These endpoints do not use sessions.
 CALLERS = [one for one in Persona if one not in (Persona.MEMBER, Persona.ADMIN)]

@@ -21,8 +21,6 @@ from tests.django.access.test_deletion_permissions import ReadyRing
 from tests.support.site.routes import RULES, Persona
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
-pytestmark = pytest.mark.slow
-
 GROUP = """
 name: always
 rules:

@@ -14,8 +14,6 @@ from ingest.models import AuditEntry
 from tests.django.access.conftest import ADMIN_TOKEN, METRICS_TOKEN, Site
 from tests.support.site.routes import Persona
 
-pytestmark = pytest.mark.slow
-
 LABELS = "/api/v1/labels"
 
 

@@ -220,7 +220,6 @@ WRITING = [row for row in ROWS if row.kind in (Kind.PUSH, Kind.ADMIN) and row.me
 OTHERS = [row for row in ROWS if row not in WRITING]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("row", WRITING, ids=lambda row: f"{row.method} {row.route}")
 def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
     call = call_of(row, world)

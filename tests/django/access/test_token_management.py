@@ -19,8 +19,6 @@ from ingest.models import ApiToken, AuditEntry, Membership
 from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.routes import Persona
 
-pytestmark = pytest.mark.slow
-
 NEVER = "phl_aaaaaaaa"
 TOKEN = re.compile(r"phl_[a-z2-7]{8}_[A-Za-z0-9_-]{43}")
 

@@ -12,8 +12,6 @@ from ingest.models import ApiToken, Tenant
 from ingest.operations.types import Actor
 from tests.django.admin.conftest import BY, Admin, make_block, make_token
 
-pytestmark = pytest.mark.slow
-
 
 def shown(site: Admin, path: str, words: list[str]) -> set[str]:
     """Return those of ``words`` that appear in the rows of a list page."""

@@ -44,7 +44,6 @@ def pages(site: Admin) -> list[str]:
     return found
 
 
-@pytest.mark.slow
 def test_a_superuser_sees_all_pages(site: Admin) -> None:
     for path in ["/admin/", *pages(site)]:
         response = site.superuser.get(path)

@@ -17,8 +17,6 @@ from django.test import override_settings
 from ingest.models import AuditEntry, BlockRecord, MetricBlockRecord, Tenant, TenantChange
 from tests.django.admin.conftest import Admin, make_block, staff_with
 
-pytestmark = pytest.mark.slow
-
 DAY_MS = 86_400_000
 
 

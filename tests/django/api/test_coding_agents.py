@@ -18,8 +18,6 @@ from tests.support.clients.coding_agent import run_against_site, text_of
 from tests.support.profiles.pprof import pprof
 from tests.support.site.fakes import FixedInbox, UnusedLimits
 
-pytestmark = pytest.mark.slow
-
 if TYPE_CHECKING:
     from mcp import Client
 

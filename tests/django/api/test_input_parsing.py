@@ -36,8 +36,6 @@ from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import ingest
 from tests.support.profiles.pprof import pprof
 
-pytestmark = pytest.mark.slow
-
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 MINUTE_MS = 60_000
 

@@ -18,8 +18,6 @@ from tests.django.api.conftest import Site
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import strict
 
-pytestmark = pytest.mark.slow
-
 
 def test_healthz_succeeds_in_every_state(site: Site) -> None:
     with processes.override(health_watch=FixedHealth(away={Service.REDIS: 1})):
@@ -66,6 +64,7 @@ def test_the_openapi_document_lists_every_rest_route_once(site: Site) -> None:
         assert names == over_time | more, path
 
 
+@pytest.mark.slow
 def test_the_openapi_document_has_unambiguous_names_and_valid_defaults(site: Site) -> None:
     reset_generator_stats()
     _document.cache_clear()

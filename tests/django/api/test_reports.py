@@ -17,7 +17,7 @@ from ingest.querier.types import UnavailableError
 from tests.django.api.conftest import Site
 from tests.support.comparing.fortnight import BOTH, END_MS, USUAL, Fortnight
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SIDES = {"profile_type": CPU, "left_query": '{version="1.4"}', "right_query": '{version="1.5"}'}
 SIDES |= {

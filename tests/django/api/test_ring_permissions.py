@@ -14,7 +14,7 @@ from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.wiring import processes
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 TOKEN = "a token for tests"
 ONE = "/api/v1/ring/instances/a"

@@ -24,7 +24,7 @@ from ingest.storage.files.errors import BucketError
 from ingest.storage.files.fs import escape_component
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 
 def meta(number: int, tenant: str = "Team A") -> BlockMeta:

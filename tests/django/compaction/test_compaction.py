@@ -26,8 +26,6 @@ from ingest.time_units import NS_PER_DAY
 from tests.django.compaction.conftest import START_NS, Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = pytest.mark.slow
-
 PROFILES = list(range(40, 100))
 LEASE_NS = LEASE_SECONDS * 10**9
 #: After this delay, the hours of a day are compacted.

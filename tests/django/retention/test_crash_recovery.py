@@ -68,7 +68,6 @@ def is_whole_or_unseen(scene: Scene, blocks: Sequence[str], objects: Sequence[Se
     return whole and metas_whole
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("stage", ["mark", "delete", "forget"])
 def test_a_kill_before_any_operation_leaves_no_partial_block_and_later_runs_finish(scene: Scene, stage: str) -> None:
     at = 0

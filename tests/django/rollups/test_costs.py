@@ -21,8 +21,6 @@ from tests.support.profiles.python_stacks import python_stack
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample
 
-pytestmark = pytest.mark.slow
-
 #: Both ends of the range. The profiles start at its beginning.
 HOURS = 96
 RANGE = {"from": START_MS, "until": START_MS + HOURS * MS_PER_HOUR}

@@ -20,8 +20,6 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.django.rollups.conftest import START_NS, TENANT, Scene, profile
 from tests.support.storage.pushes import read_names
 
-pytestmark = pytest.mark.slow
-
 DAY = 24 * 60  #: minutes
 WEEK = 7 * DAY
 #: Some hours of each of six days, with two profiles per hour. Each profile has a total of 15.

@@ -19,8 +19,6 @@ from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.django.rollups.conftest import START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 
-pytestmark = pytest.mark.slow
-
 HEAP = (SampleType("inuse_space", "bytes"),)
 TYPE = parse_profile_type("memory:inuse_space:bytes:cpu:nanoseconds")
 DAY = 24 * 60  #: minutes
@@ -103,6 +101,7 @@ def hourly(scene: Scene) -> set[int]:
     return {one.whole for one in line.points}
 
 
+@pytest.mark.slow
 def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Path) -> None:
     scene.now_ns = START_NS + 9 * NS_PER_DAY
     for day in range(MAX_REBUILDS + 1):
@@ -130,6 +129,7 @@ def test_late_profiles_that_fill_gaps_do_not_inflate_a_gauge(scene: Scene) -> No
     assert total(scene, 0, 30 * DAY) == 100
 
 
+@pytest.mark.slow
 def test_an_hourly_sender_counts_fully_while_each_block_has_one_of_its_profiles(scene: Scene) -> None:
     scene.now_ns = START_NS + NS_PER_DAY
     for hour in range(6):

@@ -18,8 +18,6 @@ from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = pytest.mark.slow
-
 
 def test_three_replicas_are_deduplicated_and_possibly_incomplete_hours_are_reported(scene: Scene) -> None:
     scene.upload(profile(minute) for minute in (0, 59, 60, 600))

@@ -55,7 +55,6 @@ def test_each_release_has_its_first_and_last_hour(merged: Scene) -> None:
     assert (found["missing"], found["from_ms"]) == ([], START_MS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parameters", "lines"),
     [

@@ -14,8 +14,6 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.time_units import NS_PER_HOUR
 from tests.django.rollups.conftest import START_NS, TENANT, Scene, profile
 
-pytestmark = pytest.mark.slow
-
 PROFILES = [profile(minute) for minute in (*range(30), 70)]
 #: ``profile`` has a total of 15.
 TOTAL = 15 * len(PROFILES)

@@ -17,7 +17,6 @@ from tests.support.findings.simulated_process import PAY, added, steady
 pytestmark = pytest.mark.django_db
 
 
-@pytest.mark.slow
 def test_statuses_servers_and_queues_have_the_same_figures_everywhere(tmp_path: Path) -> None:
     shop = process(0).serve(-1800, 0, steady(-1800, 0))
     for at in range(-1800, 0, 30):
@@ -52,7 +51,6 @@ def test_statuses_servers_and_queues_have_the_same_figures_everywhere(tmp_path: 
     assert section(dependencies, "queues").endswith(f"{MARKUP} 359 9 –")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("last", "words"), [(-300, "Next run due"), (-3000, "Overdue")])
 def test_a_regular_script_shows_when_it_is_due(tmp_path: Path, last: int, words: str) -> None:
     script = process(0, "sync")

@@ -24,7 +24,7 @@ from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, line_rows, open_row, text_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 MS, MIB, END_MS = 10**6, 1 << 20, START_MS + HOUR_MS
 ROUTE, STATEMENT, ERROR = "/<i>books", "SELECT <i>name FROM author", "<i>Error"

@@ -26,7 +26,7 @@ from tests.support.model.workload import HOUR_MS, MINUTE_MS
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import text_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 BEFORE, AFTER, SEARCH = Route("/cart", 1, 21, 30), Route("/cart", 1, 38, 50, 41), Route("/search", 0.5, 90)
 
@@ -44,6 +44,7 @@ def page(shop: InProcessDeployment, path: str = "/service", **parameters: object
     return text_of(shop.get(path, {"service": "shop", **parameters}).decode())
 
 
+@pytest.mark.slow
 def test_pages_and_the_report_show_the_verdict_of_the_worker(shop: InProcessDeployment, monkeypatch) -> None:
     sources = processes.get_querier(), get_comparer(), processes.get_releases(), lambda *_: None
     judge_releases(*sources, DEFAULT_TENANT, "version", shop.now_ms, {}, verdicts=get_verdicts())
@@ -54,6 +55,7 @@ def test_pages_and_the_report_show_the_verdict_of_the_worker(shop: InProcessDepl
     assert "41 queries" in page(shop, "/report", **{"from": "now-1h"})
 
 
+@pytest.mark.slow
 def test_the_first_reader_stores_a_verdict_that_reads_back_the_same(shop: InProcessDeployment) -> None:
     assert "compare…" in page(shop)
     for chosen in ({"until": shop.now_ms}, {"query": '{pod!="x"}'}, {"baseline": "1.4"}):
@@ -82,6 +84,7 @@ def test_no_verdict_is_stored_while_a_source_is_missing(shop: InProcessDeploymen
     assert not VerdictRecord.objects.exists()
 
 
+@pytest.mark.slow
 def test_a_deletion_hides_the_verdict_at_once_and_retention_removes_it(shop: InProcessDeployment) -> None:
     def remains(hours: int = 0, rules: str = "") -> bool:
         limits = Limits(compactor_blocks_retention_period_ns=hours * NS_PER_HOUR, compactor_retention_rules=rules)

@@ -29,7 +29,7 @@ from tests.support.archive.stored import merge, profile, upload
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.remote_write import named
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = pytest.mark.django_db
 
 HOUR_NS = 3600 * 10**9
 

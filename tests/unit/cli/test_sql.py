@@ -17,8 +17,6 @@ from tests.support.archive.stored import profile, upload
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.pushes import Group, Sample
 
-pytestmark = pytest.mark.slow
-
 HOSTILE = "\x1b[2J\u202eevil,\n"
 QUERY = "SELECT functions, value, profile_id, time FROM samples JOIN stacks USING (block, stack_id) WHERE type = 'cpu'"
 

@@ -27,8 +27,6 @@ from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
-pytestmark = pytest.mark.slow
-
 TRACKING = [one for one in STREAMS if "fastapi_2.4.0" in one.kinds]
 PAYMENTS = [stream for stream in STREAMS if "payments_usual" in stream.kinds]
 #: What the finding about each route says, and the line that it links to.
@@ -39,6 +37,7 @@ REGRESSIONS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 9))
 def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
@@ -91,6 +90,7 @@ def test_the_leak_of_the_storefront_is_named(minute: int) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 13))
 def test_the_demo_shows_one_cascade_and_notifies_no_one(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000

@@ -13,8 +13,6 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 
-pytestmark = pytest.mark.slow
-
 RECORDINGS = load_recordings()
 LIMITS = replace(Limits(), reject_older_than_ns=0, reject_newer_than_ns=0)
 NOW_NS = 1_800_000_000_000_000_000

@@ -22,8 +22,6 @@ from tests.support.storage.crashes import Crash, CrashingFiles
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.stores import STORED, TENANT, Ingesters, held, once, payload
 
-pytestmark = pytest.mark.slow
-
 QUIET = "quiet"
 ROOT = Path(__file__).resolve().parents[3]
 MINUTE = 60 * 10**9
@@ -86,6 +84,7 @@ def test_checkpoint_shrinks_a_wal_pinned_by_an_idle_tenant_and_replay_is_unchang
     assert not ingesters.opened.wal.log.missing_segments
 
 
+@pytest.mark.slow
 def test_each_checkpoint_includes_the_previous_one(ingesters: Ingesters) -> None:
     store = ingesters.open()
     wal = ingesters.directory / "wal"
@@ -240,6 +239,7 @@ def test_a_crash_before_any_call_of_the_disk_loses_nothing(ingesters: Ingesters)
     assert crashes >= 4
 
 
+@pytest.mark.slow
 def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path: Path) -> None:
     rng = random.Random(7)
     acknowledged: set[int] = set()
@@ -264,6 +264,7 @@ def test_every_profile_a_killed_process_had_acknowledged_is_there_once(tmp_path:
     assert checkpoints >= 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_every_profile_is_stored_once_for_any_order_of_seals_writes_and_truncations(
     ingesters: Ingesters, seed: int

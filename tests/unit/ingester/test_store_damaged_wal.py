@@ -227,7 +227,6 @@ def quick_path(tmp_path: Path) -> Iterator[Path]:
         yield Path(made)
 
 
-@pytest.mark.slow
 def test_each_cut_gives_the_heads_and_rows_of_the_whole_records_before_it(quick_path: Path) -> None:
     ingesters = Ingesters(quick_path / "ingester")
     fill(ingesters)

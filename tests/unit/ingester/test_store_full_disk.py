@@ -222,7 +222,6 @@ def test_disk_check_detects_low_space_before_a_push_does(tmp_path: Path) -> None
     assert not store.status().read_only
 
 
-@pytest.mark.slow
 def test_process_with_a_zero_file_size_limit_still_serves_reads(tmp_path: Path) -> None:
     """A real write error from the kernel: the process's file size limit is set to zero, then lifted."""
     done = subprocess.run(

@@ -6,8 +6,6 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
 HEAVY = ("numpy", "numba", "llvmlite", "pyarrow", "boto3", "prompt_toolkit", "ingest.tasks")
 
 SETUP = "import django; django.setup()"

@@ -6,10 +6,6 @@ import os
 import subprocess
 from pathlib import Path
 
-import pytest
-
-pytestmark = pytest.mark.slow
-
 SCRIPT = Path(__file__).resolve().parents[3] / "deploy" / "kubernetes" / "upgrade.sh"
 #: The zone DOWN is not ready until its pods are deleted, BROKEN never after that; pushes wait for the zone BEHIND.
 KUBECTL = r"""#!/usr/bin/env bash

@@ -15,8 +15,6 @@ from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from tests.support.querying.compacting_cluster import OWNERS, TENANT, CompactingCluster, profile
 
-pytestmark = pytest.mark.slow
-
 HOUR = 1000  #: any unit will do
 DAY = 24 * HOUR
 

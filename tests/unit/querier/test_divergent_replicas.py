@@ -98,7 +98,6 @@ def test_retry_of_a_profile_in_an_already_sealed_head_counts_once(ingesters: dic
     assert StoreSources(stores).profiles_at(NOW) == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_union_of_all_replicas_is_read_once(ingesters: dict[str, Ingesters], seed: int) -> None:
     rng = random.Random(seed)

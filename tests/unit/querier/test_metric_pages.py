@@ -28,8 +28,6 @@ from ingest.storage.metrics.head import SampleHead
 from ingest.storage.metrics.record import SampleRecord
 from tests.support.writing.remote_write import named
 
-pytestmark = pytest.mark.slow
-
 MINUTE_MS, DAY_MS = 60_000, 6_000_000  # a day of a hundred minutes
 DAYS, PODS, PAGE = 5, 60, 4000
 EVERY_MINUTE, HOURLY = (Range(10 * MINUTE_MS, DAYS * DAY_MS, step * MINUTE_MS) for step in (1, 60))

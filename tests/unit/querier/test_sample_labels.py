@@ -41,8 +41,6 @@ from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.profiles.stack_model import read_profile
 from tests.support.storage.merging import ulids
 
-pytestmark = pytest.mark.slow
-
 TENANT = "team-a"
 START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 10**6
@@ -191,6 +189,7 @@ def blocks(tmp_path, monkeypatch):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("with_deletions", [False, True])
 def test_heads_and_blocks_of_both_formats(blocks, with_deletions, monkeypatch):
     monkeypatch.setattr(split_rows, "BATCH_GROUPS", 50)
@@ -204,6 +203,7 @@ def test_compaction_removes_deleted_groups_and_their_labels(blocks, tmp_path):
     assert {value for one in merged for value in one.label_sets.label_values("route")} == {"/a", "/b"}
 
 
+@pytest.mark.slow
 def test_retention_rules_divide_rows_and_late_replicas_still_count_once(blocks, tmp_path):
     hours = compacted(blocks, tmp_path, periods=RULES)
     for block in hours:
@@ -215,6 +215,7 @@ def test_retention_rules_divide_rows_and_late_replicas_still_count_once(blocks, 
         assert results(Stored([head_of(uploads(), UPGRADE_NS)], days)) == expected(False)
 
 
+@pytest.mark.slow
 def test_changed_retention_rules_neither_lose_nor_repeat_groups(blocks, tmp_path):
     """The second rules send more groups of a row to a rule that already has some of them; the first ones come back."""
     rules = ['{thread="x"} 1d', '{route="/a"} 2d', '{thread!="y"} 3d']
@@ -261,6 +262,7 @@ def test_roll_ups_count_groups_and_retain_sample_labels(name, tmp_path):
     assert tables[0] == tables[1]
 
 
+@pytest.mark.slow
 def test_sql_views_show_each_group_as_a_profile(blocks, tmp_path):
     compacted(blocks, tmp_path, periods=RULES)
     block_of(head_of(uploads(), NEVER_NS), old := tmp_path / "a" / "b")

@@ -47,8 +47,6 @@ from tests.support.profiles.pprof_model import ANY_TIME
 from tests.support.profiles.unique_labels import ROUTES, SAMPLE_NS, unique_profile
 from tests.support.storage.merging import ulids
 
-pytestmark = pytest.mark.slow
-
 TENANT = "team-a"
 START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 10**6

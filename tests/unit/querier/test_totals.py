@@ -10,8 +10,6 @@ from ingest.querier.types import Selection
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("step_ms", [1, 7, 100, 10**6])
 @pytest.mark.parametrize("by_leaf", [False, True])

@@ -14,7 +14,7 @@ from ring.replica import Replica
 from tests.support.ring.simulation.history import InvariantError, RingSimulation
 from tests.support.ring.simulation.operations import simulation_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 HISTORIES, HISTORIES_PER_TEST = 1000, 100
 
@@ -72,6 +72,7 @@ def play(seeds: range) -> Counter[str]:
     return counts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_seed", range(0, HISTORIES, HISTORIES_PER_TEST))
 def test_the_invariants_hold_and_most_queries_succeed(first_seed: int) -> None:
     counts = play(range(first_seed, first_seed + HISTORIES_PER_TEST))

@@ -92,7 +92,6 @@ def test_file_over_the_resource_limit_is_rejected_and_the_next_file_is_read(
     assert isinstance(pool.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), ImportedFile)
 
 
-@pytest.mark.slow
 def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable[..., ReaderProcesses]) -> None:
     full = readers(processes=1, callers=1)
     with full._free, full._callers:

@@ -21,8 +21,6 @@ from tests.support.findings.simulated_process import PAY, Call, SimulatedProcess
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.unit.querier.test_profile_metrics import Hours
 
-pytestmark = pytest.mark.slow
-
 #: As the form has written them since version 0.9.
 SLOW = Rule(
     "p95 duration above 300 ms",

@@ -11,8 +11,6 @@ from ingest.insights.calls.steps import step_length_ms
 from tests.support.comparing.traffic import BACKGROUND_CORES, Route, Traffic
 from tests.support.querying.memory_sources import NOW_MS
 
-pytestmark = pytest.mark.slow
-
 SHOP, HOUR, STEP_MS = '{service_name="shop"}', (0, 3600), 120_000
 CART, SEARCH = Route("/cart", 0.6, 20, 30, 3), Route("/search", 0.3, 90)
 NEVER = (0, 0)
@@ -67,6 +65,7 @@ def test_a_selector_may_name_a_route_but_no_label_that_counts_lack() -> None:
     assert "not counted by zone" in rejected.problem
 
 
+@pytest.mark.slow
 def test_a_counter_with_a_reset_is_the_denominator_of_the_pods_that_have_both() -> None:
     traffic = Traffic().run(HOUR, [CART, SEARCH], NEVER, pod="a")
     traffic.run(HOUR, [Route("/cart", 1, 200)], NEVER, pod="not scraped")

@@ -16,8 +16,6 @@ from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.unit.insights.releases.test_verdicts import FAILING, SITE, plus, released, verdict
 
-pytestmark = pytest.mark.slow
-
 PAGE = View("GET /page", 1, (Work("render", 10, 5, 450),))
 
 

@@ -16,8 +16,6 @@ from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, MIB, simul
 from tests.support.findings.tenant import CPU, HEAP, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
-pytestmark = pytest.mark.slow
-
 SEEDS = 8
 
 

@@ -16,8 +16,6 @@ from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.tenant import Tenant
 from tests.support.querying.memory_sources import NOW_MS
 
-pytestmark = pytest.mark.slow
-
 LIMIT_MIB = 2048
 
 

@@ -16,8 +16,6 @@ from tests.support.findings.outage_scenarios import (
 )
 from tests.support.querying.memory_sources import NOW_MS
 
-pytestmark = pytest.mark.slow
-
 
 def service(calls_per_minute: float = 10, interval: int = 15) -> SimulatedService:
     return SimulatedService(np.random.default_rng(1), calls_per_minute, interval)

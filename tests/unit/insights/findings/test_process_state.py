@@ -23,8 +23,6 @@ from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, added, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
-pytestmark = pytest.mark.slow
-
 HOUR, DAY = 3600, 86_400
 JOB = (("task", "export"),)
 SECOND_PROCESS = (("host", "web-1"), ("process", "1"), ("service_name", "shop"))

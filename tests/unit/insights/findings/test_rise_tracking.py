@@ -10,8 +10,6 @@ from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.series import NO_STEPS, StepTotals
 from tests.support.findings.simulated_calls import HOUR, MINUTE, ROUTE, TASK, SimulatedRoute, SimulatedSeries
 
-pytestmark = pytest.mark.slow
-
 
 def series_of(levels_ms, measure=Measure.DURATION, handler=ROUTE, per_minute=60):
     """Each level is one minute, whose calls are in its first upload. 0 stands for no calls."""

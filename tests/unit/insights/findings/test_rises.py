@@ -21,8 +21,6 @@ from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.unit.insights.releases.test_verdicts import FAILING, plus
 
-pytestmark = pytest.mark.slow
-
 PAY = Work("pay", 20, 1, 60, library="recv")
 ORDER, REFUND = (
     View(f"POST /{name}", rate, (Work(name, 10, 5, 20), PAY)) for name, rate in (("order", 0.4), ("refund", 0.2))

@@ -78,7 +78,6 @@ class SlowComparer:
         return QueryResult(SLOWER, SourceReport(), 0)
 
 
-@pytest.mark.slow
 def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minutes() -> None:
     tenant, comparer, services = Tenant(), SlowComparer(), [f"s{number:02}" for number in range(21)]
     for service in services:

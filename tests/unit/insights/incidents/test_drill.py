@@ -8,9 +8,10 @@ from tests.support.drill.recording import load
 from tests.support.drill.replay import replay
 from tests.support.drill.scenarios import FAULT_SECONDS, SCENARIOS, TENANTS, violations
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tenant", TENANTS)
 def test_each_outage_is_announced_once_with_its_line_and_its_victims(tenant: str) -> None:
     ticks = list(replay(load(tenant)))

@@ -22,7 +22,6 @@ PLAYED = (
 )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PLAYED)
 def test_one_message_names_the_culprit_in_time(name: str) -> None:
     _, messages = play(history := resource_history(CASES[name], 1.0, seed=1))
@@ -31,7 +30,6 @@ def test_one_message_names_the_culprit_in_time(name: str) -> None:
     assert len(messages) == 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "route",
     [
@@ -51,7 +49,6 @@ def test_two_troubled_statements_on_one_server_stay_two_incidents(route: Callabl
     ]
 
 
-@pytest.mark.slow
 def test_a_server_that_is_no_longer_called_is_not_resolved() -> None:
     def stop_calling(state: ServiceState, _age: int) -> None:
         state.routes.clear()

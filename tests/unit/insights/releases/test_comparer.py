@@ -17,8 +17,6 @@ from ingest.insights.releases.detection import Releases
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.querying.memory_sources import TENANT
 
-pytestmark = pytest.mark.slow
-
 CART, SEARCH, MAIL = Route("/cart", 2, 21, queries=3), Route("/search", 2, 30, queries=1), Route("mail", 1, 40)
 ROUTES = (CART, SEARCH, MAIL)
 SECONDS = 720

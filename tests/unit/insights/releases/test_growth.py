@@ -18,8 +18,6 @@ from tests.support.comparing.requests import Frame, View, Work, report_packages,
 from tests.support.comparing.traffic import CPU, Traffic
 from tests.unit.insights.releases.test_runs_and_killed_calls import compared, runs
 
-pytestmark = pytest.mark.slow
-
 SECONDS, LIMIT = 200, Limit("+", 1)
 VERSIONS = {"Python": "3.12.1", "api": "1.0", "client": "1.0", "models": "1.0", "server": "1.0"}
 OTHERS = [View(f"GET /{name}", 1, (Work(name, 10, 20),)) for name in "ab"]

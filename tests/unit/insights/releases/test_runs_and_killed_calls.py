@@ -19,8 +19,6 @@ from ingest.querier.types import Selection
 from tests.support.findings.simulated_process import SERVER, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 
-pytestmark = pytest.mark.slow
-
 GATE = Limit("+", 2)
 
 

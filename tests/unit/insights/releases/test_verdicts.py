@@ -23,8 +23,6 @@ from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
 from tests.support.querying.memory_sources import TENANT
 
-pytestmark = pytest.mark.slow
-
 LIMIT, SECONDS = Limit("+", 2), 300
 LOAD, PARTNER = Work("load", 5, 1, 1, queries=1, library="execute"), Work("ask", 60, wait_ms=80, library="recv")
 CART = View("GET /cart", 1, (LOAD, Work("cart", 10, 10)))
@@ -249,6 +247,7 @@ def test_an_evenly_slower_machine_does_not_hide_a_slower_route() -> None:
     assert [one["name"] for one in found["handlers"]] == ["/a"]
 
 
+@pytest.mark.slow
 def test_a_machine_that_slows_some_routes_more_than_others_is_rarely_blamed_on_the_release() -> None:
     factors = 1.0, 1.1, 1.15, 1.18, 1.25  # of a Wagtail site whose host became busy
     slowed = [on_machine([view], factor)[0] for view, factor in zip(WIDE, factors, strict=True)]

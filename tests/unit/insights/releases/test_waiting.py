@@ -11,8 +11,6 @@ from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.unit.insights.releases.test_verdicts import LIMIT, verdict
 
-pytestmark = pytest.mark.slow
-
 RUNNABLE, UNKNOWN = "[runnable]", "[other]"
 COMPUTE, PAUSE = Work("work", 6, 20), Work("work", 8, wait_ms=5, library="recv")
 

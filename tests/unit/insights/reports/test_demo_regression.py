@@ -15,8 +15,6 @@ from ingest.profiles.limits import Limits
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 
-pytestmark = pytest.mark.slow
-
 CHECKOUT = STREAMS[:2]
 
 
@@ -35,6 +33,7 @@ def test_the_cause_is_named_and_drawn(minute: int) -> None:
         assert first.explanation.graphs is not None
 
 
+@pytest.mark.slow
 def test_the_summary_names_no_line_of_a_library_if_routes_have_their_own() -> None:
     querier = demo_hour(NOW_MS - 60_000, STREAMS[-1:]).querier()
     comparer = PerCallComparer(querier, CallReader(querier, lambda _: None, lambda _: Limits()))

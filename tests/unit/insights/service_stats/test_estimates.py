@@ -64,7 +64,6 @@ def expected_shares(service: SampledService, steps: list[Step]) -> Counter[str]:
     return shares
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_budget", [False, True])
 @pytest.mark.parametrize(("mix", "per_second", "workers", "calls"), CASES)
 def test_the_mean_share_of_each_function_is_true(mix, per_second, workers, calls, has_budget):
@@ -139,7 +138,6 @@ def test_denser_sampling_of_the_same_code_is_no_change(seed):
     assert comparison.left.total == sparse.cpu_ns.total()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("calls", "named"), [(40, []), (400, ["fetch"])])
 def test_a_verdict_names_a_line_only_with_enough_samples(calls, named):
     before, after = (

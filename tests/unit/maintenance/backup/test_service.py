@@ -23,8 +23,6 @@ from ingest.storage.files.errors import BucketError
 from tests.support.archive.stored import damage, merge, profile, upload
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = pytest.mark.slow
-
 NOW = datetime(2026, 12, 20, 8, tzinfo=UTC)
 SYMBOLS = "team-a/debuginfo/ab12/symbols"
 ROLLUP = f"team-a/rollups/{'0' * 26}/functions.parquet"

@@ -96,7 +96,6 @@ def test_a_chunk_that_ends_early_is_malformed(tmp_path: Path, kind: str) -> None
             read(tmp_path, CHUNKS[kind][:length])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", CHUNKS)
 def test_any_bytes_give_valid_histograms_or_are_unreadable(tmp_path: Path, kind: str) -> None:
     chance = random.Random(kind)

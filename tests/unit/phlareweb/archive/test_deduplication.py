@@ -37,8 +37,6 @@ from tests.support.storage.pushes import Group, Sample
 from tests.support.writing.native_histograms import named_histograms
 from tests.support.writing.remote_write import named
 
-pytestmark = pytest.mark.slow
-
 COUNT = 120  #: profiles in every bucket: two hours
 
 

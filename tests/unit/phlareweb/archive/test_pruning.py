@@ -29,7 +29,6 @@ def lose(block: Path, *names: str) -> None:
         (block / f"{name}.parquet").write_bytes(b"lost")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "wanted",
     [
@@ -61,7 +60,6 @@ def test_the_range_cuts_inside_of_blocks(tmp_path: Path) -> None:
         assert found == [("2026-12-20 08:30:00", "2026-12-20 08:39:00", 10)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("chosen", [slice(-1), slice(None), slice(-1, None)], ids=["whole", "mixed", "empty"])
 @pytest.mark.parametrize("service", ["cart", "checkout", "mail"])
 def test_a_service_in_a_shared_block_has_its_part_of_the_tree(

@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
 #: Frees a large array, which raises the default mmap threshold, and prints whether the next one is still mmapped.
 PROBE = """
 import ctypes, numpy, os

@@ -72,7 +72,6 @@ print("all")
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "variables",
     [

@@ -16,8 +16,6 @@ import pytest
 from phlareweb.pytest_budget import function_time
 from phlareweb.pytest_budget.function_time import measured
 
-pytestmark = pytest.mark.slow
-
 #: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
 
@@ -154,6 +152,7 @@ def test_all_of_a_functions_time_is_measured_once(name: str, work: Callable[[], 
     assert watches[name].seconds == seconds > 0
 
 
+@pytest.mark.slow
 def test_recursion_in_threads_misses_at_most_one_step_per_thread_when_the_clock_stops() -> None:
     """A thread that enters while the function is unwrapped restarts the clock only at its next recursive call."""
     seconds, expected = seconds_of(lambda: in_threads(fibonacci, 19))

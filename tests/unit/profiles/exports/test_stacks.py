@@ -24,8 +24,6 @@ from ingest.profiles.stacks.columns import StackProfile, empty_stack_profile
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, named_sums, plain, stacks
 
-pytestmark = pytest.mark.slow
-
 Sums = dict[tuple[str, ...], int]
 
 

@@ -13,8 +13,6 @@ from tests.support.profiles import flamegraph_model as model
 from tests.support.profiles.listings import collapsed
 from tests.support.profiles.stack_model import Location, build_profile, named_sums, plain, plain_stacks, stacks
 
-pytestmark = pytest.mark.slow
-
 
 def _plain_lists(graph: FlameGraph) -> tuple[list[str], list[list[int]], int, int]:
     return graph.names, [list(map(int, level)) for level in graph.levels], graph.total, graph.max_self

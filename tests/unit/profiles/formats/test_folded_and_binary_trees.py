@@ -19,8 +19,6 @@ from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.reading import folded, profile_of, types_of
 from tests.support.profiles.pprof_model import varint
 
-pytestmark = pytest.mark.slow
-
 NOW_NS = 1_700_000_000_000_000_000
 NO_RATE = IngestParameters(AppName("app", {}), NOW_NS, NOW_NS, 0, "unknown")
 

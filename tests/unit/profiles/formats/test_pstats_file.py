@@ -22,8 +22,6 @@ from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded, frames_of, self_and_total, types_of
 
-pytestmark = pytest.mark.slow
-
 F, G, H = ("a.py", 1, "f"), ("b.py", 2, "g"), ("~", 0, "<built-in method x>")
 
 keys = st.tuples(st.text(max_size=3), st.integers(-(1 << 70), 1 << 70), st.text(max_size=20))
@@ -170,6 +168,7 @@ random_stacks = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(random_stacks, st.booleans())
 def test_any_program_keeps_the_self_and_total_time_of_every_function(stacks: dict[str, int], sampled: bool) -> None:
@@ -185,6 +184,7 @@ random_graphs = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(random_graphs)
 def test_figures_that_contradict_their_edges_are_preserved_too(

@@ -24,8 +24,6 @@ from tests.support.profiles.stack_model import (
     stacks,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def _by_name(profile: StackProfile) -> dict[tuple[str, ...], int]:
     return {tuple(frame.functions[0][0] for frame in path): value for path, value in read_profile(profile).items()}

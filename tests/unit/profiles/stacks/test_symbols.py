@@ -25,8 +25,6 @@ from tests.support.profiles.stack_model import (
     stacks,
 )
 
-pytestmark = pytest.mark.slow
-
 
 @given(st.lists(stacks, max_size=4), st.sampled_from([0, 2**64 - 1]))
 def test_every_node_of_a_source_becomes_the_node_of_its_stack(sources: list, seed: int) -> None:

@@ -21,8 +21,6 @@ from ring.core.tokens import RING_SIZE, random_tokens
 from tests.support.ring.naive import naive_shard
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, with_instance, without
 
-pytestmark = pytest.mark.slow
-
 TENANTS = [f"tenant-{number}" for number in range(100)]
 HOUR_MS = 3_600_000
 

@@ -11,8 +11,6 @@ from ring.core.spread_tokens import TOKENS_AN_INSTANCE, SpreadMinimizing, instan
 from ring.core.topology import build_topology
 from tests.support.ring.rings import instance
 
-pytestmark = pytest.mark.slow
-
 ZONES = ("zone-a", "zone-b", "zone-c")
 RNG = random.Random(1)
 

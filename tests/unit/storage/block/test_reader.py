@@ -21,8 +21,6 @@ from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.pushes import Group, Sample, push, read_rows, read_stacks
 
-pytestmark = pytest.mark.slow
-
 ULID = "01J0000000000000000000BLOK"
 
 

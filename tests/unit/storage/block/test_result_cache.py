@@ -19,8 +19,6 @@ from ingest.storage.parts.deletions import Deletion
 from tests.support.storage.merging import block_of
 from tests.support.storage.pushes import Group, samples
 
-pytestmark = pytest.mark.slow
-
 ULIDS = [f"01J{number:023}" for number in range(3)]
 EVEN = matchers_to_json([Matcher("pod", "=", "0")])
 DIFFERENCES: list[dict[str, object]] = [

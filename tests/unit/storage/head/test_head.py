@@ -206,7 +206,6 @@ def many_profiles() -> list[PushRecord]:
     return pushes
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shape", [many_samples, many_series, many_profiles])
 def test_reported_memory_is_within_a_fifth_of_the_real_size(shape: Callable[[], list[PushRecord]]) -> None:
     records = [encode_record(one.tenant, 0, one.symbols, one.groups) for one in shape()]

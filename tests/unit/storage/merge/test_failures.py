@@ -22,8 +22,6 @@ from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, Sample, samples
 
-pytestmark = pytest.mark.slow
-
 SMALL, LARGE = "01J0000000000000000000SMAL", "01J0000000000000000000LARG"
 
 

@@ -22,8 +22,6 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import read_names
 from tests.unit.storage.rollups.test_functions import CPU_TYPE, RETAINED, day_block
 
-pytestmark = pytest.mark.slow
-
 SERVICE = "service-1"
 Sums = dict[tuple[str, ...], int]
 

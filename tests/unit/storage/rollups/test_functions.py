@@ -30,8 +30,6 @@ from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import CPU, Group, Sample
 
-pytestmark = pytest.mark.slow
-
 RETAINED = ("region", "version")
 CPU_TYPE = "cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: service, type, retained labels, hour, function (None for all) -> self, total, profiles
@@ -106,6 +104,7 @@ def written(day: Block, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return write_rollup(day, RETAINED, tmp_path_factory.mktemp("written"))[FUNCTIONS_1H]
 
 
+@pytest.mark.slow
 @settings(max_examples=10, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(numbers=st.lists(st.integers(0, 95), unique=True, min_size=1, max_size=30))
 def test_sums_are_those_of_a_dictionary(numbers: list[int]) -> None:

@@ -163,7 +163,6 @@ def test_one_task_that_is_dropped_is_found_among_many_that_run() -> None:
     assert "invoice in the queue celery, 0 of" in text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["office", "serverless", "frequent_job", "office_job", "workday_job", "manual_job"])
 def test_after_a_day_nights_weekends_holidays_and_changed_clocks_are_silent(kind: str) -> None:
     getattr(fleet := HarmlessFleet(weeks=3, seed=1), kind)("service")
