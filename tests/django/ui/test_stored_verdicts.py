@@ -44,7 +44,6 @@ def page(shop: InProcessDeployment, path: str = "/service", **parameters: object
     return text_of(shop.get(path, {"service": "shop", **parameters}).decode())
 
 
-@pytest.mark.slow
 def test_pages_and_the_report_show_the_verdict_of_the_worker(shop: InProcessDeployment, monkeypatch) -> None:
     sources = processes.get_querier(), get_comparer(), processes.get_releases(), lambda *_: None
     judge_releases(*sources, DEFAULT_TENANT, "version", shop.now_ms, {}, verdicts=get_verdicts())
@@ -84,7 +83,6 @@ def test_no_verdict_is_stored_while_a_source_is_missing(shop: InProcessDeploymen
     assert not VerdictRecord.objects.exists()
 
 
-@pytest.mark.slow
 def test_a_deletion_hides_the_verdict_at_once_and_retention_removes_it(shop: InProcessDeployment) -> None:
     def remains(hours: int = 0, rules: str = "") -> bool:
         limits = Limits(compactor_blocks_retention_period_ns=hours * NS_PER_HOUR, compactor_retention_rules=rules)
