@@ -184,7 +184,7 @@ def explained(reason: str) -> str:
 
 
 def server_predicates(status: str) -> tuple[str, str]:
-    """Return what a server does and did, as in ``refuses connections``."""
+    """Return a server's failure in the present and the past tense, such as ``refuses connections``."""
     is_response = status.startswith(("HTTP", "gRPC", "SQLSTATE", "MySQL 1", "Redis"))
     present = _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explained(status)}"
     verb, _, rest = present.partition(" ")

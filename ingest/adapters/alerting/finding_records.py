@@ -46,7 +46,7 @@ def tenant_lock(tenant: str) -> Iterator[None]:
 
 
 def read_state(tenant: str, checks: Iterable[Check] = CHECKS) -> FindingsState:
-    """Return what is needed to run some checks. Until one has run, these are the findings of the previous version."""
+    """Return the stored state of ``checks``. Until one has run, it has the findings of the previous version."""
     names = {SERVICES.name} | {needed.name for check in checks for needed in (check, check.follows) if needed}
     with database(UnavailableError):
         return FindingsState.of(list(_rows(tenant, names)) or _earlier_rows(tenant))

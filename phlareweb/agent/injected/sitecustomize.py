@@ -18,7 +18,7 @@ sys.path[:] = [folder for folder in sys.path if os.path.abspath(folder or ".") !
 
 _PROTOCOL = "phlareweb.agent.delivery.protocol"
 _ADDRESS, _, _SECRET = os.environ.get("_PHLARE_UPLOADER", "").partition(" ")
-#: The interpreter looks for ``threading`` at exit to join threads, whoever imported it. uWSGI looks for its own.
+#: The interpreter looks up ``threading`` at exit to join all threads. uWSGI looks up its own module.
 _NEVER_HIDDEN = ("phlareweb", "threading", "uwsgi", *sys.builtin_module_names)
 
 

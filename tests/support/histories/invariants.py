@@ -64,7 +64,7 @@ class Judge:
             windows = [(end - 4 * MINUTE, end) for end in ends]
             if not is_rate and any(self._harm(service, path, *window) == "failing" for window in windows):
                 yield f"most calls failed: {message.text}"
-            if not is_closing:  # the level may have changed a moment ago
+            if not is_closing:  # the true value may have just changed
                 windows += [
                     (message.at - first * MINUTE, message.at - last * MINUTE) for first, last in ((1, 0), (8, 2))
                 ]

@@ -22,7 +22,7 @@ class ChatMessage(NamedTuple):
 
 
 def play(history: History) -> tuple[Ledger, list[ChatMessage]]:
-    """Return what the clients saw, and the messages of a receiver that deduplicates as the manual advises."""
+    """Return the clients' ledger, and the messages of a receiver that deduplicates as the manual advises."""
     ledger: Ledger = {}
     uploads, pause = dict(simulate(history, ledger)), history.server_pause
     store, waiting, messages = UploadStore(uploads.values()), [], dict[Any, ChatMessage]()

@@ -87,7 +87,7 @@ class Fleet:
         self._add(CALLS, service, "job.py", ends, task="job.py", call_kind="run")
 
     def read(self, service: str, start_ms: int, end_ms: int) -> WorkCounts:
-        """Return what a query would, for one service or all."""
+        """Return the counts of one service or of all, like a query."""
         self.history_reads += bool(service)
         counts = WorkCounts(start_ms, end_ms, MS_PER_MINUTE)
         first, last = ((edge_ms - MONDAY_MS) // MS_PER_MINUTE for edge_ms in (start_ms, end_ms))

@@ -121,7 +121,7 @@ def series_of(counts: WorkCounts, work: Work) -> WorkSeries:
 
 
 def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[str, F64]:
-    """Return what each profiled service has sent to a work. ``links`` has the service behind each address."""
+    """Return the counts sent to ``work``, by profiled caller. ``links`` has the service behind each address."""
     if work.is_of_tasks:
         consumed = (key for key in counts.services[work.service].consumed if work.includes(Handler(LABEL_TASK, key[1])))
         keys = {(work.queue, task) for task in work.tasks} or set(consumed)

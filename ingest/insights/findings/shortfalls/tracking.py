@@ -222,7 +222,7 @@ class _Tracker:
             yield shortfall
 
     def _judge_rate(self, shortfall: Shortfall, onset: Onset, known: Sequence[Shortfall]) -> Precedent | None:
-        """Return what earlier days say about a fall, or None if it has a harmless or a better explanation."""
+        """Return the precedent of a fall on earlier days, or None if it has a harmless or a better explanation."""
         work = shortfall.work
         minutes, has_stopped = _observed(self.counts, work)[onset.step + 1 :].sum(), shortfall.share >= STOPPED_SHARE
         is_whole = has_stopped and work.handler is None and not onset.has_faded
