@@ -178,13 +178,13 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
             passes=facts.is_young,
         )
     if storage.damaged:
-        yield damaged_blocks_cause(storage.damaged)
+        yield damaged_blocks_cause(storage.damaged, facts.hides_tenants)
     if storage.quarantined:
         yield HealthCause(
             "quarantined-blocks",
             f"Compaction has quarantined {counted(len(storage.quarantined), 'block')}, to which retention rules and "
             f"deletions are not applied: {_named(storage.quarantined)}."
-            + _tenants_affected(storage.quarantined_tenants),
+            + _tenants_affected(storage.quarantined_tenants, facts.hides_tenants),
             'Run "phlareweb compaction status" for the reason, and "phlareweb compaction retry" after the repair.',
         )
     if storage.overdue:
@@ -194,7 +194,8 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
             'See "phlareweb compaction status", PHLARE_COMPACTION_ENABLED and docs/how-to/retention.md.',
         )
     if failing := tuple(sorted(name for name, report in facts.reports.items() if report.upload_problem)):
-        tenants = _tenants_affected(tenant for name in failing for tenant in facts.reports[name].failing_tenants)
+        rejected = (tenant for name in failing for tenant in facts.reports[name].failing_tenants)
+        tenants = _tenants_affected(rejected, facts.hides_tenants)
         yield HealthCause(
             "uploads",
             f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.{tenants}",
@@ -203,12 +204,12 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         )
 
 
-def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
+def damaged_blocks_cause(damaged: Sequence[DamagedBlock], hides_tenants: bool = False) -> HealthCause:
     """Return a HealthCause that describes one or more damaged blocks."""
     return HealthCause(
         "damaged-blocks",
         f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}."
-        + _tenants_affected(block.tenant for block in damaged),
+        + _tenants_affected((block.tenant for block in damaged), hides_tenants),
         'Restore the blocks\' folders from a backup, or exclude a block with "phlareweb catalogue set-aside BLOCK".',
     )
 
@@ -242,11 +243,13 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
             )
 
 
-def _tenants_affected(tenants: Iterable[str]) -> str:
+def _tenants_affected(tenants: Iterable[str], hides_names: bool) -> str:
     """Return a sentence to append to a cause, or nothing if there is only the default tenant."""
     names = sorted(set(tenants))
     if names in ([], [DEFAULT_TENANT]):
         return ""
+    if hides_names:
+        return f" This affects {counted(len(names), 'tenant')}."
     return f" This affects the tenant{'s' if names[1:] else ''} {_named(names)}."
 
 

@@ -122,6 +122,7 @@ class HealthFacts:
     redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
     storage: StorageFacts = StorageFacts()
     roster: Roster = NO_ROSTER
+    hides_tenants: bool = False  #: health needs no login, so with access control it must not name a tenant
 
     def is_reached(self, one: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""

@@ -187,6 +187,7 @@ def collect_once() -> HealthFacts:
         _shards(tenants),
         storage=storage.facts(),
         roster=roster,
+        hides_tenants=settings.ACCESS_ENABLED,
     )
     return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 
 from ingest.operations.facts import (
+    DamagedBlock,
     HealthFacts,
     IngesterReport,
     RedisFault,
@@ -276,3 +277,16 @@ def test_data_that_does_not_expire_degrades_health(storage: StorageFacts, kind: 
     [cause] = status.causes
     assert (status.state, status.pushes, status.queries, cause.kind) == (HealthState.DEGRADED, ALL, ALL, kind)
     assert named in cause.text
+
+
+@pytest.mark.parametrize(("hides_tenants", "affected"), [(False, "the tenant acme"), (True, "1 tenant")])
+def test_with_access_control_no_tenant_is_named(hides_tenants: bool, affected: str) -> None:
+    storage = StorageFacts(
+        damaged=(DamagedBlock("A", "acme/A", "bad"),), quarantined=("B",), quarantined_tenants=("acme",)
+    )
+    reports = {three().instances[0].id: IngesterReport(upload_problem="denied", failing_tenants=("acme",))}
+
+    verdict = judge(facts(storage=storage, reports=reports, hides_tenants=hides_tenants))
+
+    assert [cause.text.endswith(f"This affects {affected}.") for cause in verdict.causes] == [True] * 3
+    assert ("acme" in json.dumps(verdict.as_json())) is not hides_tenants
