@@ -116,7 +116,7 @@ def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileRecei
     write_expired_certificate(certificate := tmp_path / "expired.pem")
     with QueueRedis() as redis:
         receiver.profile([sys.executable, "unavailable.py", "exhaust", redis.url, str(certificate)])
-    wait_for(lambda: receiver.total("outcomes") == 9, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == len(LOCAL_FAILURES) + 4, 30, "all calls arrive")
 
     assert by_call(receiver, "outcomes") == {
         **{" ".join(pair): f"failed: {reason}" for pair, (_, reason) in LOCAL_FAILURES.items()},

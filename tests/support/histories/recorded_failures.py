@@ -28,5 +28,7 @@ LOCAL_FAILURES = {
     ("disk", "refuses"): ("OSError", "EFBIG"),
     ("disk", "vanishes"): ("FileNotFoundError", "ENOENT"),
     ("descriptors", "returns errors"): ("OSError", "EMFILE"),
+    ("descriptors", "vanishes"): ("OSError", "EBADF"),
+    ("memory", "returns errors"): ("OSError", "ENOMEM"),
     ("memory", "refuses"): ("MemoryError", "ENOMEM"),
 }

@@ -1,7 +1,7 @@
 """Histories in which a resource fails, and the program raises, retries or falls back.
 
-Pairs that cause the same uploads are one case: however a proxy or a scheduler fails, no work arrives. A program that
-handles an error of the disk, of descriptors or of memory uploads nothing about it, so that has no case.
+Several pairs cause the same uploads: however a proxy or a scheduler fails, no work arrives. A program that handles an
+error of the disk, of descriptors or of memory uploads nothing about it, so that reaction has no case.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from tests.support.histories.recorded_failures import LOCAL_FAILURES, SERVER_FAI
 from tests.support.histories.world import STEP, Event, History, Route, RouteState, Service, ServiceState
 
 MINUTE = 60
+WAYS = ("refuses", "hangs", "returns errors", "vanishes")
 _TIMEOUT_SECONDS = 2.0
 _JOB_SECONDS = 2 * MINUTE
 
@@ -30,6 +31,7 @@ class ResourceCase(NamedTuple):
     is_shared: bool = False  #: by two services
     minutes: float = 6  #: within which the message is due
     shares: tuple[float, ...] = (0.5, 1.0)
+    closing_minutes: int = 22
 
 
 def _use_server(pair: tuple[str, str], reaction: str, state: ServiceState, _at: int, _: Random, share: float) -> None:
@@ -67,6 +69,13 @@ def _lose_runs(state: ServiceState, at: int, _: Random, share: float) -> None:
         state.samples.append((call_types.CALLS, (("call_kind", "run"), ("task", "sync.py")), (added("call"),), 1))
 
 
+def _lose_memory(state: ServiceState, at: int, _: Random, share: float) -> None:
+    """The limit is lowered, so the kernel kills each new worker while it starts."""
+    if share:
+        state.load = 0
+        state.death = (("<module>", "/app/orders.py", 3), added("out of memory")) if at % (2 * STEP) else ()
+
+
 CASES = {
     **{
         f"{' '.join(pair)}, {reaction}": ResourceCase(partial(_use_server, pair, reaction), f"{pair[0]}:1000", True)
@@ -79,13 +88,18 @@ CASES = {
         )
         for pair, (name, reason) in LOCAL_FAILURES.items()
     },
-    "disk hangs": ResourceCase(partial(_fail, RouteState(failure_seconds=8, fallback="HTTP 200")), "orders.py:20"),
+    # A read, a write to a full pipe and a page fault are all a slow line.
+    **dict.fromkeys(
+        ("disk hangs", "descriptors hangs", "memory hangs"),
+        ResourceCase(partial(_fail, RouteState(failure_seconds=8, fallback="HTTP 200")), "orders.py:20"),
+    ),
+    "memory vanishes": ResourceCase(_lose_memory, "out of memory", shares=(1.0,), closing_minutes=40),
     "descriptors refuses": ResourceCase(_lose_requests, "orders gets less", minutes=15, shares=(1.0,)),
-    "proxy vanishes": ResourceCase(_lose_requests, "gets less", True, minutes=15),
+    **{f"proxy {way}": ResourceCase(_lose_requests, "gets less", True, minutes=15) for way in WAYS},
     "proxy drops credentials": ResourceCase(partial(_fail, RouteState(fallback="HTTP 403")), "HTTP 403"),
     "broker delivers nothing": ResourceCase(_lose_tasks, "queue mail"),
     # Two runs, and the next check.
-    "scheduler vanishes": ResourceCase(_lose_runs, "sync.py", True, minutes=5.5, shares=(1.0,)),
+    **{f"scheduler {way}": ResourceCase(_lose_runs, "sync.py", True, minutes=5.5, shares=(1.0,)) for way in WAYS},
 }
 
 
@@ -99,7 +113,9 @@ def resource_history(case: ResourceCase, share: float, seed: int) -> History:
     start = 30 * MINUTE + STEP * random.randrange(8)
     end, names = start + round(case.minutes + 5) * MINUTE, tuple(service.key for service in services)
     usage = Event("", names, 0, 0, lambda state, at: case.apply(state, at, random, share * (start <= at < end)))
-    return History(seed, services, (Event("", (), start, end, usage.apply, True), usage), end + 22 * MINUTE)
+    return History(
+        seed, services, (Event("", (), start, end, usage.apply, True), usage), end + case.closing_minutes * MINUTE
+    )
 
 
 def resource_violations(case: ResourceCase, history: History, messages: list[ChatMessage]) -> Iterator[str]:

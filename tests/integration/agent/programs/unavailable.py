@@ -1,6 +1,8 @@
 """Uses resources that fail. Each case is one call. No upload may contain "xyzzy"."""
 
 import asyncio
+import mmap
+import os
 import resource
 import socket
 import ssl
@@ -115,6 +117,8 @@ def exhaust(redis_url, certificate):
         "disk refuses": lambda: exceed(resource.RLIMIT_FSIZE),
         "disk vanishes": lambda: write(f"{certificate}.xyzzy/file"),
         "descriptors returns errors": lambda: exceed(resource.RLIMIT_NOFILE),
+        "descriptors vanishes": lambda: os.write(999, b"xyzzy"),
+        "memory returns errors": lambda: mmap.mmap(-1, 1 << 60),
         "cache": fill_cache,
         "certificate": shake_hands,
     }

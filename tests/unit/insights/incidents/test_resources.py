@@ -7,19 +7,26 @@ from collections.abc import Callable
 import pytest
 
 from tests.support.histories.player import play
-from tests.support.histories.resources import CASES, ResourceCase, resource_history, resource_violations
+from tests.support.histories.resources import CASES, WAYS, ResourceCase, resource_history, resource_violations
 from tests.support.histories.world import Event, RouteState, ServiceState
 
 PLAYED = (
     *("database refuses, retries", "cache hangs, falls back", "partner returns errors, falls back"),
     *(
         "disk returns errors",
+        "memory vanishes",
         "proxy vanishes",
         "proxy drops credentials",
         "broker delivers nothing",
         "scheduler vanishes",
     ),
 )
+
+
+def test_every_resource_fails_in_every_way() -> None:
+    resources = "database", "cache", "broker", "partner", "disk", "descriptors", "memory", "proxy", "scheduler"
+
+    assert {name.partition(",")[0] for name in CASES} >= {f"{name} {way}" for name in resources for way in WAYS}
 
 
 @pytest.mark.parametrize("name", PLAYED)
