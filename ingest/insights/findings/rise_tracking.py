@@ -94,8 +94,14 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return self.episodes[-1][1] if self.episodes else self.since_ms
 
     @property
+    def is_broken(self) -> bool:
+        """Whether calls still fail severely. Unlike a longer duration, that never becomes the usual level."""
+        is_high = self.level >= suspect_rise(self.measure).above(self.before)
+        return self.measure is Measure.FAILURES and self.is_severe and is_high
+
+    @property
     def lifetime_ms(self) -> int:
-        """How long the rise is listed at most, and how long baselines leave it out after its end."""
+        """How long any other rise is listed, and how long baselines leave it out after its end."""
         return max(MAX_RISE_MS, MAX_RISE_CALLS * self.interval_ms)
 
 
@@ -118,7 +124,7 @@ class RiseTracker:
         """The rises of the series. All but the last are over."""
         ended = list(self._ended)
         if ongoing := next((rise for rise in self.known if not rise.is_over), None):
-            return ended if self._is_expired(ongoing) else [*ended, self._followed(ongoing)]
+            return [*ended, self._followed(ongoing)] if ongoing.is_broken or not self._is_expired(ongoing) else ended
         current = (_after(rise, ended) for rise in self._candidates() if not self._is_expired(rise))
         new = next((rise for rise in map(self._followed, filter(None, current)) if not rise.is_over), None)
         if new is None:

@@ -15,6 +15,7 @@ from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.findings import endpoint, service_page
 from ingest.insights.findings.kinds import Harm, SymptomKind
+from ingest.insights.findings.shortfalls.thresholds import MAX_LOWER_RATE_MS
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import ONSET_MS
@@ -209,7 +210,9 @@ def as_alert(incident: Incident, escalation: int | None = None) -> Alert:
     number = latest if escalation is None else escalation
     prefix = "Worse: " if number else ""
     if incident.closed_ms:
-        prefix = "No longer observed: " if incident.is_unobserved else "Resolved: "
+        # After this long, a finding may have expired although its trouble can still be observed.
+        ending = "reported" if incident.quiet_ms - incident.since_ms >= MAX_LOWER_RATE_MS else "observed"
+        prefix = f"No longer {ending}: " if incident.is_unobserved else "Resolved: "
     if incident.is_intended:
         prefix = "Marked as intended: "
     pieces = [_words(prefix), *summary(incident)]

@@ -86,6 +86,13 @@ def test_a_level_is_the_usual_one_after_a_day():
     assert list(rises) == list(range(3010, 3000 + 1440, 20))
 
 
+@pytest.mark.parametrize(("failed", "minutes"), [(1.0, 3000), (0.15, 1440)])
+def test_severe_failures_never_become_usual(failed, minutes):
+    shares = np.array([1e-9] * 3000 + [failed] * 3000 + [1e-9] * 200)
+    rises = listed(series_of(shares / 1e6, Measure.FAILURES), 3010, every=60)
+    assert list(rises) == list(range(3010, 3000 + minutes, 60))
+
+
 @pytest.mark.parametrize(("level", "is_over"), [(4e8, False), (1e8, True)])
 def test_a_rise_that_version_0_10_stored_is_continued(level, is_over):
     stored = {"handler": ROUTE, "measure": "duration", "release": "1", "since_ms": 0}
