@@ -70,6 +70,7 @@ def celery():
 
     def run(name):
         signals.before_task_publish.send(sender=name, headers={})
+        signals.after_task_publish.send(sender=name, headers={"eta": "later"}, routing_key="mail")
         app.tasks[name].apply(throw=True)
 
     return run
