@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, cached_property
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
@@ -67,7 +67,7 @@ class ServiceTypes:
         return min((kind for kind in self.every if kind.sample_type == _RESIDENT), default=self.heap)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ServiceSummary:
     """One service in a time range."""
 
@@ -83,20 +83,26 @@ class ServiceSummary:
     memory: float | None  #: bytes at the end of the range, summed over the processes
     calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
 
+    @cached_property
+    def _calls_by_release(self) -> Mapping[str, list[tuple[CallGroup, CallSummary]]]:
+        by_release = defaultdict(list)
+        for group, summary in self.calls.items():
+            by_release[release_of(group)].append((group, summary))
+        return by_release | {"": list(self.calls.items())}
+
     def summary(self, release: str) -> CallSummary:
         """Return the calls of a release, or of all if it is empty. Streams and health checks have no durations here."""
         parts = (
             summary if group.kind.has_latency else summary.without_latency()
-            for group, summary in self.calls.items()
-            if release in ("", release_of(group))
+            for group, summary in self._calls_by_release.get(release, ())
         )
         return sum(parts, CallSummary())
 
     def handlers(self, release: str) -> dict[Handler, CallSummary]:
         """Return the calls of each route and task in a release, or in all if it is empty."""
         handlers: dict[Handler, CallSummary] = {}
-        for group, summary in self.calls.items():
-            if group.handler is not None and release in ("", release_of(group)):
+        for group, summary in self._calls_by_release.get(release, ()):
+            if group.handler is not None:
                 handlers[group.handler] = handlers.get(group.handler, CallSummary()) + summary
         return handlers
 
