@@ -60,8 +60,8 @@ class Fleet:
         self._add(CALLS, service, path, calls, route=path, method=method)
         self._add(CALL_OUTCOMES, service, status, calls, route=path, method=method)
 
-    def attempt(self, service: str, server: str, attempts: Any, status: str = "ok") -> None:
-        self._add(DESTINATION_OUTCOMES, service, f"{server}: {status}", attempts)
+    def attempt(self, service: str, server: str, attempts: Any, status: str = "ok", route: str = "/") -> None:
+        self._add(DESTINATION_OUTCOMES, service, f"{server}: {status}", attempts, route=route, method="GET")
 
     def send(self, service: str, task: str, queue: str, tasks: Any) -> None:
         self._add(TASKS_SENT, service, f"{task} to {queue}", tasks)

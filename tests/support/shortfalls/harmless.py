@@ -50,9 +50,9 @@ class HarmlessFleet(Fleet):
         self.serve(name, "POST /login", self.arrivals(level / 50 + self._events(2, (5, 200), (5, 100))), "HTTP 401")
         self.serve(name, "GET /old", self.random.binomial(calls, 0.5 * self.during(0, max(deploys[:1], default=0))))
         lost = self.random.binomial(calls, self._events(3, (0.2, 2.5)))
-        self.attempt(name, "http partner:443", calls - lost, "HTTP 200")
+        self.attempt(name, "http partner:443", calls - lost, "HTTP 200", "/item")
         retried = self.random.poisson(calls * (0.01 + self._events(2, (5, 60), (0.2, 1))))
-        self.attempt(name, "http partner:443", lost + retried, "HTTP 503")
+        self.attempt(name, "http partner:443", lost + retried, "HTTP 503", "/item")
         return calls
 
     def shop_with_worker(self, name: str) -> None:

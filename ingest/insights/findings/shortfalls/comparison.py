@@ -5,7 +5,7 @@ A shortfall needs all of the following:
 - The missing share has risen, by the test that also finds slower and failing calls.
 - That has outlasted a burst.
 - The successes themselves have fallen, at that time. A crawler's 404s, retries that succeed and a large batch of tasks
-  all raise the missing share, but take no success away.
+  all raise the missing share, but take no success away. They may coincide with a lull, which a control group shows.
 """
 
 from __future__ import annotations
@@ -108,6 +108,8 @@ def _has_lost_successes(series: WorkSeries, observed: F64, onset: Onset, before:
     succeeded, start, rate = series.succeeded, onset.step, onset.usual_rate
     # Minutes further from the onset would add the decline of the evening.
     after = slice(start + 1, start + 1 + max(3 * _EDGE, math.ceil(BASELINE_MINUTES / rate)))
+    if onset.share < STOPPED_SHARE and (verdict := _judge_by_control(series, observed, before, after)) is not None:
+        return verdict
     just_before = slice(max(before.start, start - max(_EDGE, math.ceil(2 * BASELINE_MINUTES / rate))), start)
     left = _rate(succeeded, observed, after)
     lost, errors = rate - left, _fall_in_errors(succeeded, observed, before, after)
@@ -135,12 +137,32 @@ def _has_lost_successes(series: WorkSeries, observed: F64, onset: Onset, before:
         return not status or (errors >= needed and added >= lost / 5)
     if added < max(lost, _rate(missing, observed, after)) / 2:
         return False
+    if not status:  # while tasks wait, the number that run is no longer chance, but the workers' capacity
+        return True
     # Retries multiply the errors of a server. Clients cause 404s all the time, so one such wave may fit by chance.
     # So may a fall that was not clear in its first minutes.
     is_replaced = added <= 2 * lost or (is_unavailable and lost >= rate / 3)
     if status == "HTTP 404" or rate < 0.75 * BUSY_RATE or observed[after].sum() > _EDGE + 1:
         return is_replaced and errors >= COINCIDENT_ERRORS and lost >= MOST_SHARE * rate
     return is_replaced and errors >= REPLACED_ERRORS and lost >= 0.35 * rate
+
+
+def _judge_by_control(series: WorkSeries, observed: F64, before: slice, after: slice) -> bool | None:
+    """Return whether the successes have fallen relative to the control group, or None if that is too noisy to tell."""
+    succeeded, control = series.succeeded, series.control
+    if control is None or not (control[before].any() and control[after].any()):
+        return None
+    predicted = control * (succeeded[before].sum() / control[before].sum())
+    lost = predicted - succeeded
+    has_fallen = lost[after].sum() >= MIN_MISSING.added * predicted[after].sum()
+    if 2 * (variance := lost[before].var()) >= succeeded[before].var():
+        is_lull = _fall_in_errors(control, observed, before, after) >= REPLACED_ERRORS
+        return False if is_lull and not has_fallen else None
+    # Retries can go on after a burst. This is the length of an even loss with the same sum and sum of squares.
+    shares, lengths = (row[after.start - 1 :] for row in (np.maximum(lost, 0) / np.maximum(predicted, 1), observed))
+    is_lasting = (shares @ lengths) ** 2 >= BURST_MINUTES * (shares**2 @ lengths)
+    is_certain = lost[after].sum() >= COINCIDENT_ERRORS * math.sqrt(variance * observed[after].sum())
+    return bool(has_fallen and is_lasting and is_certain)
 
 
 def _is_usual_wait(ran: F64, sent: F64, start: int) -> bool:

@@ -15,7 +15,7 @@ from ingest.insights.calls.totals import F64
 from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import CALL_OUTCOMES, CALLS, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
-from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, Handler, handler_of
+from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, LABEL_TASK, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.outcomes import Server, StatusClass, parse_attempt, parse_call_outcome, parse_sent_task
@@ -53,6 +53,7 @@ class ServiceCounts:
     statuses: dict[Handler, dict[str, F64]] = field(default_factory=dict)  #: of the calls that did not fail
     #: A late failure is subtracted from the status ``ok``, which can therefore be negative.
     attempts: dict[Server, dict[str, F64]] = field(default_factory=dict)
+    callers: dict[Server, dict[Handler, F64]] = field(default_factory=dict)  #: the attempts of each handler
     sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, without delayed ones
     consumed: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task
     heartbeats: dict[str, F64] = field(default_factory=dict)  #: of running programs, by release
@@ -69,6 +70,7 @@ class WorkCounts:
     step_ms: int
     release_label: str = ""
     services: defaultdict[str, ServiceCounts] = field(default_factory=lambda: defaultdict(ServiceCounts))
+    _requests: dict[str, F64] = field(default_factory=dict, init=False)
 
     @cached_property
     def lengths(self) -> F64:
@@ -82,6 +84,14 @@ class WorkCounts:
     def heartbeats(self, service: str) -> F64:
         """Return a service's heartbeats. Without any in a step, it did not run or its uploads were lost."""
         return self.total(self.services[service].heartbeats.values())
+
+    def requests(self, service: str) -> F64:
+        """Return the calls of all of a service's routes. Nothing may be added afterwards."""
+        if service not in self._requests:
+            calls = self.services[service].calls.items()
+            routed = (row for handler, row in calls if handler.label != LABEL_TASK and not handler.is_mixture)
+            self._requests[service] = self.total(routed)
+        return self._requests[service]
 
     def is_running(self, service: str) -> bool:
         """Return whether a service has sent heartbeats lately. It may upload only once per minute."""
@@ -121,6 +131,8 @@ class WorkCounts:
             _add(statuses := own.attempts.setdefault(attempt.server, {}), attempt.status, row)
             if attempt.is_late:
                 _add(statuses, "ok", -row)
+            elif handler:
+                _add(own.callers.setdefault(attempt.server, {}), handler, row)
         elif kind in (TASKS_SENT, TASKS_DELAYED):
             _add(own.sent, parse_sent_task(leaf), row if kind is TASKS_SENT else -row)
         elif kind is HEARTBEATS:

@@ -33,7 +33,7 @@ _BEFORE: Final = PAUSE_TOLERANCE_MINUTES + BASELINE_MINUTES
 _AFTER: Final = PAUSE_TOLERANCE_MINUTES + 15
 _CLEARLY_LOWER: Final = 0.72
 #: A partial fall must be this many times the work's ordinary change from one half hour to the next minutes.
-_MIN_SPREADS: Final = 6.5
+_MIN_SPREADS: Final = 5.5
 #: Work that is busy for less of the day is a batch, which may end at any time.
 _MIN_BUSY_FRACTION: Final = 0.2
 #: An evening and a lunch break.
@@ -84,7 +84,7 @@ def find_precedent(
             was_as_low = not has_stopped and any(_means(calls[-WINDOW_MINUTES:], length) <= (after + low) / 2)
         if not has_stopped and -math.log(kept) < _MIN_SPREADS * _spread(calls, length, before):
             return Precedent.USUAL
-        is_batch = 1 in busy and np.mean(calls > low) < _MIN_BUSY_FRACTION
+        is_batch = 1 in busy | falls and np.mean(calls > low) < _MIN_BUSY_FRACTION
         if is_batch or was_as_low or len(true_runs(_falls(calls, length, before, kept))) > _MAX_DAILY_FALLS:
             return Precedent.USUAL
     return Precedent.UNUSUAL if oldest else Precedent.UNKNOWN
@@ -101,13 +101,15 @@ def _fades(calls: F64, low: float) -> bool:
 
 
 def _spread(calls: F64, length: int, rate: float) -> float:
-    """Return the standard deviation of the logarithm of the changes of a rate, without its outliers."""
+    """Return the standard deviation of the logarithm of the changes at ``rate``, without outliers."""
     earlier, later = _means(calls[:-length], BASELINE_MINUTES), _means(calls[BASELINE_MINUTES:], length)
-    changes = np.abs(np.log((later + 0.1) / (earlier + 0.1)))[earlier >= rate / 2]
+    is_alike, poisson = earlier >= rate / 2, 1 / length + 1 / BASELINE_MINUTES
+    changes = np.abs(np.log((later + 0.1) / (earlier + 0.1)))[is_alike]
     if len(changes) >= WINDOW_MINUTES:
-        return float(np.quantile(changes, 0.85)) / 1.44
-    # All that is not Poisson noise may be drift.
-    return math.sqrt(2 * max(0.0, float(calls[-WINDOW_MINUTES:].var()) - rate) + rate / length) / rate
+        drift = (np.quantile(changes, 0.85) / 1.44) ** 2 - np.mean(poisson / earlier[is_alike])
+    else:  # all that is not Poisson noise may be drift
+        drift = 2 * (calls[-WINDOW_MINUTES:].var() - rate) / rate**2
+    return math.sqrt(max(0.0, drift) + poisson / rate)
 
 
 def _falls(calls: F64, length: int, before: float, kept: float) -> Mask:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -15,6 +15,8 @@ from ingest.insights.findings.shortfalls.counts import ServiceCounts, WorkCounts
 from ingest.insights.findings.shortfalls.thresholds import BUSY_RATE, MIN_RATE_MINUTES
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import Server, StatusClass, class_of
+
+_CONFINED_SHARE: Final = 0.8
 
 
 class Basis(StrEnum):
@@ -63,6 +65,8 @@ class WorkSeries(NamedTuple):
     succeeded: F64
     expected: F64 | None  #: None if only the rate is known
     errors: Mapping[str, F64] = {}  #: by status
+    #: Calls that fall in a lull, but not because of these errors: those of a server's callers, or of the other routes.
+    control: F64 | None = None
 
 
 def list_work(counts: WorkCounts, service: str) -> Iterator[Work]:
@@ -96,10 +100,16 @@ def series_of(counts: WorkCounts, work: Work) -> WorkSeries:
     if work.server is not None:
         servers = filter(None, (work.server, work.former_server))
         rows = [item for server in servers for item in own.attempts.get(server, {}).items()]
-        return _by_status(counts, ((status, _is_served(status), row) for status, row in rows))
+        callers = own.callers.get(work.server, {}).keys() & own.calls.keys()
+        return _by_status(
+            counts,
+            counts.total(own.calls[handler] for handler in callers),
+            ((status, _is_served(status), row) for status, row in rows),
+        )
     if work.basis is Basis.STATUSES:
         return _by_status(
             counts,
+            counts.requests(work.service) - own.calls.get(work.handler, 0) if work.handler else None,
             (
                 (status, class_of(status) is usual, row)
                 for handler in ([work.handler] if work.handler else filter(work.includes, own.statuses))
@@ -118,6 +128,16 @@ def series_of(counts: WorkCounts, work: Work) -> WorkSeries:
     handlers = [handler for handler in own.calls if work.includes(handler)]
     routed = [handler for handler in handlers if not handler.is_mixture or _serves(own.statuses.get(handler, {}))]
     return WorkSeries(counts.total(own.calls[handler] for handler in routed), None)
+
+
+def is_confined(counts: WorkCounts, work: Work, status: str, step: int) -> bool:
+    """Return whether most of a service's errors from a step on are those of one route, or match no route."""
+    statuses = counts.services[work.service].statuses
+    errors = {handler: rows[status][step:].sum() for handler, rows in statuses.items() if status in rows}
+    return any(
+        count > _CONFINED_SHARE * sum(errors.values()) and not (handler.is_mixture and _serves(statuses[handler]))
+        for handler, count in errors.items()
+    )
 
 
 def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[str, F64]:
@@ -139,7 +159,7 @@ def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[st
     return {name: counts.total(own) for name, own in sorted(rows.items()) if own}
 
 
-def _by_status(counts: WorkCounts, rows: Iterable[tuple[str, bool, F64]]) -> WorkSeries:
+def _by_status(counts: WorkCounts, control: F64 | None, rows: Iterable[tuple[str, bool, F64]]) -> WorkSeries:
     successes, errors = [], dict[str, F64]()
     for status, is_success, row in rows:
         if is_success:
@@ -147,7 +167,7 @@ def _by_status(counts: WorkCounts, rows: Iterable[tuple[str, bool, F64]]) -> Wor
         else:
             errors[status] = errors.get(status, 0) + row
     succeeded = np.maximum(counts.total(successes), 0)
-    return WorkSeries(succeeded, succeeded + counts.total(errors.values()), errors)
+    return WorkSeries(succeeded, succeeded + counts.total(errors.values()), errors, control)
 
 
 def _is_served(status: str) -> bool:

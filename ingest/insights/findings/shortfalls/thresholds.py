@@ -26,6 +26,8 @@ TRICKLE_SHARE: Final = 0.03
 BURST_MINUTES: Final = 3.3
 STOPPED_RATE_MINUTES: Final = 5
 RATE_MINUTES: Final = 12
+#: A low rate is not known well, so pauses occur that would have been very unlikely. This many calls must be missing.
+MIN_RATE_CALLS: Final = 30
 #: By how many standard errors the successes must have fallen: if errors have taken their place, if errors have merely
 #: begun at the same time, and if there is no other evidence.
 REPLACED_ERRORS: Final = 2.2
@@ -43,6 +45,6 @@ NEAR_MINUTES: Final = 10
 PAUSE_TOLERANCE_MINUTES: Final = 70
 #: Without attempts or live processes for this long, a shortfall is no longer observed.
 UNOBSERVED_MS: Final = 30 * MS_PER_MINUTE
-#: After this time, the new state is the usual one. A lower rate soon merges with the daily cycle.
+#: After this time, the new state is the usual one, unless it is severe. A lower rate soon merges with the daily cycle.
 MAX_SHORTFALL_MS: Final = 3 * MS_PER_DAY
 MAX_LOWER_RATE_MS: Final = 3 * MS_PER_HOUR

@@ -15,7 +15,7 @@ from ingest.insights.calls.totals import F64
 from ingest.insights.findings.shortfalls.comparison import Onset, find_onset, has_recovered, main_error
 from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.earlier_days import HistoryReader, Precedent, find_precedent
-from ingest.insights.findings.shortfalls.expectations import Basis, Work, list_work, sent_to, series_of
+from ingest.insights.findings.shortfalls.expectations import Basis, Work, is_confined, list_work, sent_to, series_of
 from ingest.insights.findings.shortfalls.thresholds import (
     BASELINE_MINUTES,
     BUSY_RATE,
@@ -24,6 +24,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
     MAX_LOWER_RATE_MS,
     MAX_SHORTFALL_MS,
     MIN_MISSING,
+    MIN_RATE_CALLS,
     NEAR_MINUTES,
     RATE_MINUTES,
     STOPPED_RATE_MINUTES,
@@ -163,7 +164,8 @@ def _has_expired(shortfall: Shortfall, now_ms: int) -> bool:
     # Rare work is observed rarely.
     unobserved_ms = max(UNOBSERVED_MS, MIN_BAD_CALLS * MS_PER_MINUTE / shortfall.usual_rate)
     longest_ms = MAX_LOWER_RATE_MS if is_lower_rate else MAX_SHORTFALL_MS
-    return now_ms - shortfall.last_ms > unobserved_ms or now_ms - shortfall.since_ms > longest_ms
+    is_usual = now_ms - shortfall.since_ms > longest_ms and not shortfall.is_severe
+    return is_usual or now_ms - shortfall.last_ms > unobserved_ms
 
 
 def _is_covered(work: Work, shortfalls: Sequence[Shortfall]) -> bool:
@@ -218,8 +220,15 @@ class _Tracker:
             # Workers that are stopped every night leave their tasks for the morning.
             if (shortfall.utilization or 0) < BUSY_UTILIZATION and (shortfall.is_running or self._precedent(shortfall)):
                 yield shortfall
-        elif shortfall.status != "HTTP 410" or work.server:  # Gone says that it is intended
+        elif work.server or not self._is_excused(shortfall, step):
             yield shortfall
+
+    def _is_excused(self, shortfall: Shortfall, step: int) -> bool:
+        """Gone says that it is intended. Errors of one route cannot have replaced the successes of the others."""
+        is_part_of_all = shortfall.work.handler is None and shortfall.share < STOPPED_SHARE
+        return shortfall.status == "HTTP 410" or (
+            is_part_of_all and is_confined(self.counts, shortfall.work, shortfall.status, step)
+        )
 
     def _judge_rate(self, shortfall: Shortfall, onset: Onset, known: Sequence[Shortfall]) -> Precedent | None:
         """Return the precedent of a fall on earlier days, or None if it has a harmless or a better explanation."""
@@ -227,7 +236,10 @@ class _Tracker:
         minutes, has_stopped = _observed(self.counts, work)[onset.step + 1 :].sum(), shortfall.share >= STOPPED_SHARE
         is_whole = has_stopped and work.handler is None and not onset.has_faded
         is_resuming = _observed(self.counts, work)[self.counts.step_at(shortfall.last_ms - 1) + 1 :].any()
-        if is_resuming or not shortfall.is_running or minutes < (STOPPED_RATE_MINUTES if is_whole else RATE_MINUTES):
+        # Given time, the requests of a crawler add up to any number.
+        is_unrouted = shortfall.is_unrouted and minutes <= RATE_MINUTES
+        is_certain = minutes >= (STOPPED_RATE_MINUTES if is_whole or is_unrouted else RATE_MINUTES)
+        if is_resuming or not (shortfall.is_running and is_certain) or shortfall.expected < MIN_RATE_CALLS:
             return None
         if any(
             (other.work.service, other.work.is_of_tasks, other.work.server) == (work.service, work.is_of_tasks, None)
@@ -246,7 +258,7 @@ class _Tracker:
             return None
         if minutes > BASELINE_MINUTES and shortfall.share < 1 - TRICKLE_SHARE:  # the daily cycle, by then
             return None
-        if shortfall.is_undelivered or shortfall.is_unrouted:
+        if shortfall.is_undelivered or is_unrouted:
             return Precedent.UNKNOWN  # the clients have not left
         if self._have_senders_ended(shortfall, onset.step) or (not is_whole and self._was_changed(work, onset.step)):
             return None

@@ -41,6 +41,18 @@ def test_a_shortfall_outlasts_its_baseline_and_ends_with_the_fault(fault: str) -
     assert {listed[minute] for minute in listed if minute >= ONSET + 205} == {0}
 
 
+@pytest.mark.parametrize("fault", ["destination", "retries", "queue"])
+def test_half_of_little_work_is_reported_in_time_if_its_demand_is_known(fault: str) -> None:
+    assert sum(minutes_to_report(fault, 10, 0.5, 0, seed) <= FAULTS[fault] for seed in range(40)) >= 37
+
+
+@pytest.mark.parametrize(("fault", "listed"), [("statuses", 1), ("destination", 0)])
+def test_only_a_severe_shortfall_is_listed_for_more_than_three_days(fault: str, listed: int) -> None:
+    *_, (_, state, _) = faulty_fleet(fault, 30, 1.0, ONSET, 4 * DAY, seed=1).states(range(ONSET + 9, 4 * DAY, HOUR))
+
+    assert len(state.shortfalls) == listed
+
+
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_burst_is_not_reported(fault: str) -> None:
     for seed in range(5):
@@ -55,6 +67,28 @@ def crawler(fleet: Fleet) -> None:
 def retries_that_succeed(fleet: Fleet) -> None:
     fleet.attempt("shop", "http partner:443", calls := fleet.arrivals(30))
     fleet.attempt("shop", "http partner:443", 2 * calls * fleet.during(ONSET), "HTTP 429")
+
+
+def retries_during_a_lull(fleet: Fleet) -> None:
+    fleet.serve("shop", "GET /", calls := fleet.arrivals(60 - 28 * fleet.during(ONSET, 9)))
+    fleet.attempt("shop", "http partner:443", calls)
+    fleet.attempt("shop", "http partner:443", calls * fleet.during(ONSET), "HTTP 503")
+
+
+def retries_after_a_burst(fleet: Fleet) -> None:
+    fleet.serve("shop", "GET /", calls := fleet.arrivals(60))
+    fleet.attempt("shop", "http partner:443", calls * (1 - fleet.during(ONSET, 2.5)))
+    fleet.attempt("shop", "http partner:443", calls * fleet.during(ONSET), "HTTP 503")
+
+
+def password_guessing_during_a_lull(fleet: Fleet) -> None:
+    for route, rate in (("GET /", 60), ("GET /account", 40)):
+        fleet.serve("shop", route, fleet.arrivals(rate * (1 - fleet.during(ONSET, 9) / 2), 0))
+    fleet.serve("shop", "GET /account", fleet.arrivals(35 * fleet.during(ONSET)), "HTTP 401")
+
+
+def pause_of_a_quiet_service(fleet: Fleet) -> None:
+    fleet.serve("shop", "GET /", 2 * (1 - fleet.during(ONSET, 14)))
 
 
 def large_batch(fleet: Fleet) -> None:
@@ -100,6 +134,7 @@ def dusk(fleet: Fleet) -> None:
     [
         *(crawler, retries_that_succeed, large_batch, queue_that_is_drained_now_and_then, consumer_without_a_profiler),
         *(route_that_is_gone, return_to_an_older_profiler, scaling_to_zero, end_of_a_batch, dusk),
+        *(retries_during_a_lull, retries_after_a_burst, password_guessing_during_a_lull, pause_of_a_quiet_service),
     ],
 )
 def test_a_harmless_event_is_not_reported(event: Callable[[Fleet], None]) -> None:
