@@ -30,6 +30,7 @@ from ingest.storage.sums.manifest import (
     HOURS_AHEAD,
     HOURS_BACK,
     HOURS_PER_DAY,
+    STEP_NS,
     BlockSpan,
     HourIndex,
     HourKey,
@@ -64,6 +65,7 @@ class _SumView:
 
     manifests: Mapping[int, Manifest]
     dropped: Mapping[HourKey, frozenset[str]]  #: has the exact hours, including those without profiles
+    step_blocks: Mapping[int, Mapping[str, int]]  #: of the hours that have any
     blocks: Sequence[BlockSpan]
     sources: SourceReport
 
@@ -85,8 +87,12 @@ class SumQuerier:
         if view is None:
             return read_profiles(request)
         results, start_ns = [], request.start_ns
-        for run in _longest_runs(_usable_hours(request, hours, view)):
-            if (summed := self._read_run(request, run, view)) is None:
+        exact = _exact_hours(request, hours, view)
+        whole = _within_steps(request, exact, NS_PER_HOUR)
+        divided = _within_steps(request, exact & view.step_blocks.keys(), STEP_NS)
+        by_step = request.weighting is None and len(divided) > len(whole)
+        for run in _longest_runs(divided if by_step else whole):
+            if (summed := self._read_run(request, run, view, by_step)) is None:
                 break
             if start_ns < run.start * NS_PER_HOUR:
                 results.append(read_profiles(_narrowed(request, start_ns, run.start * NS_PER_HOUR)))
@@ -113,15 +119,21 @@ class SumQuerier:
             checksum, names = (summed[key].checksum, summed[key].dropped) if key in summed else (0, frozenset[str]())
             if names is not None and checksum == index.checksum(key):
                 dropped[key] = names
-        return _SumView(manifests, dropped, blocks, local.sources)
+        step_blocks = {key.hour: hour.step_blocks for key, hour in summed.items() if hour.step_blocks}
+        return _SumView(manifests, dropped, step_blocks, blocks, local.sources)
 
-    def _read_run(self, request: ReadRequest, run: range, view: _SumView) -> FanoutResult | None:
-        """Return None if a sum block is unreadable, or if the worker is of a release without sums."""
+    def _read_run(self, request: ReadRequest, run: range, view: _SumView, by_step: bool) -> FanoutResult | None:
+        """Return None if a block is unreadable or lacks the leaves, or if the worker is of a release without sums."""
         tenant = request.tenant
-        day_of = {ulid: day for day in _days_of(run) for ulid in view.manifests[day].blocks}
+        if by_step:
+            listed = [(hour // HOURS_PER_DAY, view.step_blocks[hour]) for hour in run]
+        else:
+            listed = [(day, view.manifests[day].blocks) for day in _days_of(run)]
+        day_of = {ulid: day for day, sizes in listed for ulid in sizes}
         sums = [
-            BlockRef(ulid, tenant, sums_folder(tenant, day), view.manifests[day].blocks[ulid], has_sums=True)
-            for ulid, day in day_of.items()
+            BlockRef(ulid, tenant, sums_folder(tenant, day), size, has_sums=True)
+            for day, sizes in listed
+            for ulid, size in sizes.items()
         ]
         narrowed = _narrowed(request, run.start * NS_PER_HOUR, run.stop * NS_PER_HOUR)
         reply = self._fanout.read_bucket(msgspec.structs.replace(narrowed, sums=sums))
@@ -129,6 +141,8 @@ class SumQuerier:
             with suppress(UnavailableError):
                 self._catalogue.mark_suspect(tenant, {day_of[note.partition(" ")[0]] for note in reply.damaged})
         if reply is None or reply.damaged or day_of.keys() != set(reply.whole):
+            return None
+        if by_step and request.by_leaf and any("" in table.leaves for table in reply.totals):
             return None
         return combined(
             [FanoutResult((reply,), SourceReport((BUCKET,)), reply.rows), FanoutResult((), view.sources, 0)]
@@ -145,12 +159,12 @@ def _is_linear(request: ReadRequest) -> bool:
     if request.op is ReadOp.POINTS:
         if weighting is not None and not (weighting.is_gauge and weighting.start_ns == request.start_ns - LOOK_BACK_NS):
             return False
-        return request.step_ns >= NS_PER_HOUR and request.exemplars is ExemplarKind.NONE and not choice.picks_samples
+        return request.step_ns >= STEP_NS and request.exemplars is ExemplarKind.NONE and not choice.picks_samples
     return request.op in _LISTINGS and bool(request.labels) and not request.limit
 
 
-def _usable_hours(request: ReadRequest, within: range, view: _SumView) -> list[int]:
-    """Return the ascending hours whose sums have the request's labels, and lie within one of its steps."""
+def _exact_hours(request: ReadRequest, within: range, view: _SumView) -> set[int]:
+    """Return the hours whose sums are up to date, and have the request's labels."""
     names = {*request.labels, *(matcher.name for matcher in matchers_from_json(request.matchers))}
     keys = {key for key, dropped in view.dropped.items() if key.hour in within and names.isdisjoint(dropped)}
     hours = {key.hour for key in keys if not key.is_integral and LABEL_INTEGRAL not in names}
@@ -162,10 +176,16 @@ def _usable_hours(request: ReadRequest, within: range, view: _SumView) -> list[i
         for end_ns, hour in ((request.start_ns, within[0]), (request.end_ns, within[-1])):
             if any(block.min_time_ns < end_ns <= block.max_time_ns for block in view.blocks):
                 hours.discard(hour)
+    return hours
+
+
+def _within_steps(request: ReadRequest, hours: Collection[int], length_ns: int) -> list[int]:
+    """Return the ascending hours in which no step of the request cuts an interval of ``length_ns``."""
     start_ns = np.array(sorted(hours), np.int64) * NS_PER_HOUR
     if request.op is ReadOp.POINTS:
-        first, last = (steps_of(start_ns + more, request.origin_ns, request.step_ns) for more in (0, NS_PER_HOUR - 1))
-        start_ns = start_ns[first == last]
+        intervals = start_ns[:, None] + np.arange(0, NS_PER_HOUR, length_ns)
+        first, last = (steps_of(intervals + more, request.origin_ns, request.step_ns) for more in (0, length_ns - 1))
+        start_ns = start_ns[(first == last).all(axis=1)]
     usable: list[int] = (start_ns // NS_PER_HOUR).tolist()
     return usable
 

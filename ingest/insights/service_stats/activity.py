@@ -19,10 +19,13 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+from ingest.storage.sums.manifest import STEP_NS
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 #: Longer ranges are read in whole UTC hours, which roll-ups can serve.
 HOURLY_MS: Final = 13 * MS_PER_HOUR
+#: The charts of longer ranges have steps that sums can serve.
+_SUMMED_MS: Final = 7 * MS_PER_HOUR // 2
 #: The finest step, which divides the usual upload intervals.
 _FINE_MS: Final = 5 * MS_PER_SECOND
 _STEPS: Final = 720
@@ -95,8 +98,15 @@ def aligned(sel: Selection, is_moving: bool = False) -> Selection:
 
     A short range that moves with the clock is rounded up to a whole step, so that each page load sees the same steps.
     """
-    unit_ms = MS_PER_HOUR if sel.end_ms - sel.start_ms > HOURLY_MS else step_of(sel) if is_moving else 1
+    length_ms, unit_ms = sel.end_ms - sel.start_ms, step_of(sel) if is_moving else 1
+    if length_ms > (_SUMMED_MS if is_moving else HOURLY_MS):
+        unit_ms = chart_unit_ms(length_ms)
     return replace(sel, start_ms=min(sel.end_ms, -(-sel.start_ms // unit_ms) * unit_ms))
+
+
+def chart_unit_ms(length_ms: int) -> int:
+    """Return the duration of which the steps of a range's charts are multiples."""
+    return MS_PER_HOUR if length_ms > HOURLY_MS else STEP_NS // NS_PER_MS if length_ms > _SUMMED_MS else MS_PER_MINUTE
 
 
 def step_of(sel: Selection) -> int:

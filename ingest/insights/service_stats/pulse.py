@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.service_stats.activity import ServiceActivity, read_fine_activities, step_of
+from ingest.insights.service_stats.activity import ServiceActivity, chart_unit_ms, read_fine_activities, step_of
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, ServiceSummary, with_calls
 from ingest.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
@@ -85,7 +85,7 @@ def read_recent(reader: PageReader, sel: Selection, services: Collection[Service
 
 def read_trends(reader: PageReader, sel: Selection, services: Collection[ServiceSummary]) -> dict[str, Trends]:
     """Return each service's trends. All have the same steps, so that a service that stopped drops to zero."""
-    unit_ms = max(MS_PER_MINUTE, step_of(sel))
+    unit_ms = max(chart_unit_ms(sel.end_ms - sel.start_ms), step_of(sel))
     step_ms = unit_ms * max(1, round((sel.end_ms - sel.start_ms) / (_TREND_STEPS * unit_ms)))
     first_ms = min((service.start_ms for service in services), default=sel.start_ms)
     sel = replace(sel, start_ms=first_ms - (first_ms - sel.start_ms) % step_ms)

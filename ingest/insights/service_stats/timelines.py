@@ -10,13 +10,13 @@ import numpy as np
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.service_stats.activity import HOURLY_MS
+from ingest.insights.service_stats.activity import chart_unit_ms
 from ingest.insights.service_stats.reader import PageReader, release_of
 from ingest.insights.service_stats.services import ServiceSummary
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+from ingest.time_units import MS_PER_HOUR, MS_PER_SECOND
 
 _MAX_STEPS: Final = 64
 #: The steps below a minute. A step spans at least two upload intervals, so that a late upload leaves no gap.
@@ -37,9 +37,8 @@ class TimeGrid:
     def of(cls, service: ServiceSummary) -> TimeGrid:
         """Return the grid of a service's charts."""
         start_ms, end_ms, interval_ms = service.start_ms, service.end_ms, service.activity.interval_ms
-        unit_ms = MS_PER_MINUTE
-        if end_ms - start_ms > HOURLY_MS + 1:
-            start_ms, unit_ms = start_ms // MS_PER_HOUR * MS_PER_HOUR, MS_PER_HOUR
+        if (unit_ms := chart_unit_ms(end_ms - start_ms - 1)) == MS_PER_HOUR:
+            start_ms -= start_ms % MS_PER_HOUR
         elif not interval_ms and end_ms <= service.activity.period[1]:
             # The last step of the activity is partial, and some uploads may be outstanding.
             end_ms = service.activity.totals[-1][0][0] - _USUAL_INTERVAL_MS // 2

@@ -24,6 +24,7 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.errors import CompactionTooLargeError
+from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.sums.content import (
     NotSummableError,
@@ -42,6 +43,8 @@ log = structlog.get_logger(__name__)
 #: The sums of a block are stored if they have at most this share of its size, or at most this size per hour.
 MAX_SHARE: Final = 1 / 4
 SMALL_BYTES: Final = 256 << 10
+#: An hour with this many rows also gets step blocks. Five Python workers send about as many.
+MIN_STEP_ROWS: Final = 40_000
 
 _UNUSABLE: Final = (BlockDamagedError, ObjectNotFoundError, NotSummableError, CompactionTooLargeError)
 
@@ -61,14 +64,17 @@ class DayBuilder:
     def updated(self, previous: Manifest, update: DayUpdate) -> Manifest:
         """Upload the new sum blocks and return their manifest. If the previous ones are damaged, that is empty."""
         hours = [hour for hour in previous.hours if hour.key not in update.stale]
+        folder = sums_folder(self.tenant, self.day)
         try:
-            blocks = [self._download(sums_folder(self.tenant, self.day), ulid, SumBlock) for ulid in previous.blocks]
-            if update.stale or not update.due:  # an update without changes verifies the blocks
+            blocks = [self._download(folder, ulid, SumBlock) for ulid in previous.blocks]
+            for ulid in () if update else previous.step_blocks:  # an update without changes verifies the blocks
+                self._merged([self._download(folder, ulid, SumBlock)], ())
+            if update.stale or not update.due:
                 blocks = self._merged(blocks if hours else [], update.stale)
             for keys in self._batches(update.due):
-                pieces, dropped = self._summed(keys)
+                pieces, summed = self._summed(keys)
                 blocks += pieces
-                hours += (SummedHour(key, self.index.checksum(key), dropped) for key in keys)
+                hours += summed
             metas = [block.meta for block in (self._merged(blocks, ()) if update.due else blocks)]
         except (BlockDamagedError, ObjectNotFoundError) as error:
             log.warning("sums_damaged", tenant=self.tenant, day=self.day, problem=str(error))
@@ -87,33 +93,44 @@ class DayBuilder:
             batches.setdefault(None if key.is_integral else self.index.checksum(key), []).append(key)
         return batches.values()
 
-    def _summed(self, keys: Sequence[HourKey]) -> tuple[list[Block], frozenset[str] | None]:
-        """Return local blocks with the sums of a batch, and :attr:`SummedHour.dropped`."""
+    def _summed(self, keys: Sequence[HourKey]) -> tuple[list[Block], list[SummedHour]]:
+        """Return local blocks with the sums of a batch, and its entries in the manifest. Uploads its step blocks."""
         hours, sources = [key.hour for key in keys], self.index.sources(keys)
-        pieces, dropped = list[Block](), frozenset[str]()
+        pieces, steps, dropped = list[Block](), {hour: list[Block]() for hour in hours}, frozenset[str]()
+        max_bytes = MAX_SHARE * sum(block.size_bytes * min(1, len(hours) / len(block.hours)) for block in sources)
         try:
             for sums in self._contents(sources, hours, keys[0].is_integral):
                 dropped |= sums.dropped
-                if sums.content.series:
-                    identity = BlockIdentity(self.new_ulid(), self.tenant, COMPACTED, 0)
-                    pieces.append(
-                        Block(self.scratch / identity.ulid, write_block(sums.content, identity, self.scratch))
-                    )
-            source_bytes = sum(block.size_bytes * min(1, len(hours) / len(block.hours)) for block in sources)
-            if sum(piece.size_bytes for piece in pieces) > max(MAX_SHARE * source_bytes, SMALL_BYTES * len(hours)):
+                pieces += self._written(sums.content)
+                for hour, content in sums.steps.items():
+                    steps[hour] += self._written(content)
+            spare_bytes = max(max_bytes, SMALL_BYTES * len(hours)) - sum(piece.size_bytes for piece in pieces)
+            if spare_bytes < 0:
                 raise NotSummableError("the sums are not much smaller than the profiles")
         except _UNUSABLE as error:
             log.info("hours_not_summed", tenant=self.tenant, day=self.day, hours=len(hours), reason=str(error))
-            return [], None
-        return pieces, dropped
+            return [], [SummedHour(key, self.index.checksum(key), None) for key in keys]
+        do_steps_fit = sum(block.size_bytes for blocks in steps.values() for block in blocks) <= spare_bytes
+        summed = [SummedHour(key, self.index.checksum(key), dropped) for key in keys]
+        for entry in summed if do_steps_fit else ():
+            for block in steps[entry.key.hour]:
+                self._upload(block.meta)
+                entry.step_blocks[block.part_id] = block.size_bytes
+        return pieces, summed
+
+    def _written(self, content: PartContent) -> Iterator[Block]:
+        if content.series:
+            identity = BlockIdentity(self.new_ulid(), self.tenant, COMPACTED, 0)
+            yield Block(self.scratch / identity.ulid, write_block(content, identity, self.scratch))
 
     def _contents(self, sources: Sequence[BlockSpan], hours: list[int], is_integral: bool) -> Iterator[SummedContent]:
         if is_integral:
             yield hourly_integrals(self._opened(sources), hours, self.labels)
             return
         hashes: list[U64] = [np.zeros(0, np.uint64)]
+        with_steps = sum(source.rows / len(source.hours) for source in sources) >= MIN_STEP_ROWS
         for block in self._opened(sources):
-            yield hourly_sums(block, hours, self.labels)
+            yield hourly_sums(block, hours, self.labels, with_steps)
             if len(sources) > 1:
                 rows = block.rows(np.arange(len(block.series)), hours[0] * NS_PER_HOUR, (hours[-1] + 1) * NS_PER_HOUR)
                 hashes.append(row_hashes(block, rows))

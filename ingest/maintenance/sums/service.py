@@ -110,8 +110,9 @@ class SumMaintenance:
         until_ms = now_ns // NS_PER_MS + LEASE_MS
         if (stored := self.records.try_lease(tenant, day, until_ms)) is None:
             return False
+        listed = stored.manifest.blocks | stored.manifest.step_blocks
         for key in list(self.bucket.list(f"{sums_folder(tenant, day)}/")):
-            if key.split("/")[-2] not in stored.manifest.blocks:
+            if key.split("/")[-2] not in listed:
                 self.bucket.delete(key)
         index = HourIndex(self.records.blocks(tenant, (day - 1) * NS_PER_DAY, (day + 2) * NS_PER_DAY))
         if not ((update := self._plan(day, stored.manifest, index, now_ns)) or stored.is_suspect):
@@ -119,7 +120,8 @@ class SumMaintenance:
             return False
         builder = DayBuilder(tenant, day, index, self.labels_of(tenant), self.bucket, folder, self.new_ulid)
         manifest = builder.updated(stored.manifest, update)
-        grace_ms = self.records.now_ns() // NS_PER_MS + GRACE_MS if stored.manifest.blocks else 0
+        may_have_orphans = bool(listed) or not manifest.blocks  # an update that gives up may have uploaded step blocks
+        grace_ms = self.records.now_ns() // NS_PER_MS + GRACE_MS if may_have_orphans else 0
         self.records.save(tenant, day, until_ms, StoredDay(manifest, grace_ms))
         log.info("sums_updated", tenant=tenant, day=day, added=len(update.due), bytes=sum(manifest.blocks.values()))
         return True

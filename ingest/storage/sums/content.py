@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -19,7 +19,7 @@ from ingest.profiles.labels.labels import (
 )
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.columns import I64, U64, Labels, Symbols, empty_symbols, no_traces
+from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols, empty_symbols, no_traces
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.grouping import distinct, group_rows, sum_by, union
@@ -31,6 +31,7 @@ from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.weighting import processes
 from ingest.storage.rollups.groups import LabelCombinations, read_batches
 from ingest.storage.sums.labels import retained_labels
+from ingest.storage.sums.manifest import STEP_NS
 from ingest.storage.sums.reader import LABEL_INTEGRAL
 from ingest.time_units import NS_PER_HOUR
 
@@ -46,10 +47,14 @@ class NotSummableError(Exception):
 class SummedContent(NamedTuple):
     content: PartContent
     dropped: frozenset[str]  #: the labels that were summed over
+    steps: Mapping[int, PartContent] = {}  #: the content of step blocks, by hour
 
 
-def hourly_sums(block: Block, hours: Sequence[int], preferred: Collection[str]) -> SummedContent:
-    """Sum a block's samples in the ascending ``hours`` by labels, hour and stack. Raises NotSummableError."""
+def hourly_sums(block: Block, hours: Sequence[int], preferred: Collection[str], with_steps: bool) -> SummedContent:
+    """Sum a block's samples in the ascending ``hours`` by labels, hour and stack. Raises NotSummableError.
+
+    Steps retain only stacks of one frame, such as a histogram's buckets. All others are summed at the root.
+    """
     series = np.arange(len(block.series))
     table = LabelledSeries(block, *block.series_label_sets(series)) if block.has_label_sets else block.series
     names, every = {*table.label_names(), *block.series.label_names()}, np.arange(len(table))
@@ -59,24 +64,21 @@ def hourly_sums(block: Block, hours: Sequence[int], preferred: Collection[str]) 
     # A label may be the sender's in one combination and the sample's in another.
     numbers: dict[Labels, int] = {}
     series_of = np.array([numbers.setdefault(labels, len(numbers)) for labels in combinations.labels()], np.int64)
-    profiles, pieces = np.zeros(len(numbers) * len(hours), np.int64), [np.zeros((3, 0), np.int64)]
+    symbols, starts_ns = block.symbols(), np.array(hours) * NS_PER_HOUR
+    flat_node = np.where(symbols.node_parent == 0, np.arange(symbols.node_count), 0).astype(np.uint32)
+    by_hour = _IntervalSums(list(numbers), starts_ns, NS_PER_HOUR)
+    by_step = {
+        hour: _IntervalSums(by_hour.labels, hour * NS_PER_HOUR + np.arange(0, NS_PER_HOUR, STEP_NS), STEP_NS)
+        for hour in (hours if with_steps else ())
+    }
     for batch in read_batches(block):
-        at = np.flatnonzero(np.isin(batch.time_ns // NS_PER_HOUR, hours))
-        cell = series_of[combinations.numbers(batch.series[at], batch.label_set[at])] * len(hours)
-        cell += np.searchsorted(hours, batch.time_ns[at] // NS_PER_HOUR)
-        profiles += np.bincount(cell, minlength=len(profiles))
-        pieces.append(cell_totals(batch.node, batch.value, batch.offsets[at], np.diff(batch.offsets)[at], cell))
-        if sum(piece.shape[1] for piece in pieces) > MAX_SAMPLES:
-            pieces = [_added(pieces)]
-            if pieces[0].shape[1] > MAX_SAMPLES * 3 // 4:
-                raise NotSummableError("too many distinct stacks")
-    (cell, node, value), cells = _added(pieces), np.flatnonzero(profiles)
-    row_series, hour = np.divmod(cells, len(hours))
-    rows = _SumRows(row_series, np.array(hours)[hour] * NS_PER_HOUR, np.full(len(cells), NS_PER_HOUR), profiles[cells])
-    offsets = np.append(np.searchsorted(cell, cells), len(cell))
+        row_series = series_of[combinations.numbers(batch.series, batch.label_set)]
+        by_hour.add(row_series, batch.time_ns, batch.offsets, batch.node, batch.value)
+        for sums in by_step.values():
+            sums.add(row_series, batch.time_ns, batch.offsets, flat_node[batch.node], batch.value)
     origin = fingerprint((("block", block.part_id),))
-    content = _content(list(numbers), rows, origin, block.symbols(), (offsets, node, value))
-    return SummedContent(content, frozenset(names - retained))
+    steps = {hour: sums.content(origin, symbols) for hour, sums in by_step.items()}
+    return SummedContent(by_hour.content(origin, symbols), frozenset(names - retained), steps)
 
 
 def hourly_integrals(blocks: Iterable[Block], hours: Sequence[int], preferred: Collection[str]) -> SummedContent:
@@ -116,6 +118,33 @@ class _SumRows(NamedTuple):
     time_ns: I64
     duration_ns: I64
     profiles: I64
+
+
+class _IntervalSums:
+    """Adds up rows by series, interval and stack. The intervals are ascending multiples of their length."""
+
+    def __init__(self, labels: Sequence[Labels], starts_ns: I64, length_ns: int) -> None:
+        self.labels, self._starts_ns, self._length_ns = labels, starts_ns, length_ns
+        self._profiles, self._pieces = np.zeros(len(labels) * len(starts_ns), np.int64), [np.zeros((3, 0), np.int64)]
+
+    def add(self, series: I64, time_ns: I64, offsets: I64, node: U32, value: I64) -> None:
+        """Skips the rows outside the intervals. Raises NotSummableError."""
+        interval = np.searchsorted(self._starts_ns, time_ns, side="right") - 1
+        at = np.flatnonzero((interval >= 0) & (time_ns < self._starts_ns[interval] + self._length_ns))
+        cell = series[at] * len(self._starts_ns) + interval[at]
+        self._profiles += np.bincount(cell, minlength=len(self._profiles))
+        self._pieces.append(cell_totals(node, value, offsets[at], np.diff(offsets)[at], cell))
+        if sum(piece.shape[1] for piece in self._pieces) > MAX_SAMPLES:
+            self._pieces = [_added(self._pieces)]
+            if self._pieces[0].shape[1] > MAX_SAMPLES * 3 // 4:
+                raise NotSummableError("too many distinct stacks")
+
+    def content(self, origin: int, symbols: Symbols) -> PartContent:
+        (cell, node, value), cells = _added(self._pieces), np.flatnonzero(self._profiles)
+        series, interval = np.divmod(cells, len(self._starts_ns))
+        rows = _SumRows(series, self._starts_ns[interval], np.full(len(cells), self._length_ns), self._profiles[cells])
+        offsets = np.append(np.searchsorted(cell, cells), len(cell))
+        return _content(self.labels, rows, origin, symbols, (offsets, node, value))
 
 
 def _added(pieces: Sequence[I64]) -> I64:

@@ -19,6 +19,8 @@ from ingest.storage.files.fs import escape_component
 from ingest.time_units import NS_PER_HOUR
 
 HOURS_PER_DAY: Final = 24
+#: The resolution of step blocks.
+STEP_NS: Final = NS_PER_HOUR // 12
 #: The hours around an hour whose timestamps may change its gauges.
 HOURS_BACK: Final = -(-LOOK_BACK_NS // NS_PER_HOUR)
 HOURS_AHEAD: Final = -(-LOOK_AHEAD_NS // NS_PER_HOUR)
@@ -41,6 +43,8 @@ class SummedHour(msgspec.Struct, array_like=True, frozen=True):
     checksum: int  #: see :meth:`HourIndex.checksum`
     #: The labels that were summed over. None if the hour has no sums, because they would be too large or inexact.
     dropped: frozenset[str] | None
+    #: The size in bytes of each step block, by ULID. Only a busy hour has any: one per source.
+    step_blocks: dict[str, int] = {}
 
 
 class Manifest(msgspec.Struct, array_like=True, frozen=True):
@@ -48,6 +52,10 @@ class Manifest(msgspec.Struct, array_like=True, frozen=True):
 
     blocks: dict[str, int] = {}  #: the size in bytes of each sum block, by ULID
     hours: tuple[SummedHour, ...] = ()
+
+    @property
+    def step_blocks(self) -> dict[str, int]:
+        return {ulid: size for hour in self.hours for ulid, size in hour.step_blocks.items()}
 
 
 class BlockSpan(NamedTuple):

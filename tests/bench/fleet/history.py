@@ -91,7 +91,8 @@ def write_sums(workers: str) -> None:
         catch_up(hours + 1)
         cpu_ms = 1000 * sum(map(catch_up, range(hours, 0, -1))) / (hours * int(workers) * 3600 / UPLOAD_SECONDS)
         show(f"summing each hour, {workers} workers", cpu_ms, "CPU ms per upload")
-    size = sum(sum(day.manifest.blocks.values()) for day in maintenance.records.days(DEFAULT_TENANT).values())
+    manifests = [day.manifest for day in maintenance.records.days(DEFAULT_TENANT).values()]
+    size = sum(sum((manifest.blocks | manifest.step_blocks).values()) for manifest in manifests)
     share = size / blocks.aggregate(size=Sum("size_bytes"))["size"]
     show(f"size of the sums, {workers} workers: relative to the blocks", share, "x", "<= 0.25")
 

@@ -16,6 +16,7 @@ import pytest
 from django.conf import settings
 
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
+from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.maintenance.compaction.worker import Compactor
@@ -42,6 +43,10 @@ MIDNIGHT_MS = 20_000 * DAY_MS
 START_MS, END_MS = MIDNIGHT_MS - 3 * HOUR_MS, MIDNIGHT_MS + 3 * HOUR_MS
 
 
+def with_leaves_only(profile: Profile) -> Profile:
+    return replace(profile, samples=tuple(replace(sample, stack=sample.stack[-1:]) for sample in profile.samples))
+
+
 class Site:
     """Six hours around a midnight. Profiles are missing at random, so gauges have holds of all lengths."""
 
@@ -50,6 +55,7 @@ class Site:
         fleet = Fleet(self.rng)
         profiles = [profile for at in range(START_MS, END_MS, HOUR_MS) for profile in fleet.run(at, at + HOUR_MS)]
         self.rng.shuffle(profiles)
+        profiles = [with_leaves_only(one) if one.labels["service_name"] == SERVICES[0] else one for one in profiles]
         self.pushed, self.late = profiles[: int(share * len(profiles))], profiles[-20:]
         deployment.advance_to(END_MS + 6 * HOUR_MS)
         self.push(self.pushed)
@@ -90,13 +96,14 @@ class Site:
         selectors = ["{}", '{version="1.0"}', f'{{service_name="{SERVICES[0]}"}}', '{route!="/cart"}', '{pod=~".*1"}']
         for kind in (choice(COUNTERS), choice(GAUGES)):
             self.check(kind)
+            self.check(kind, choice(selectors), hours=choice([5, 7, 25]) / 60)
             margins_ms = [choice([0, HOUR_MS, -DAY_MS, self.rng.randrange(HOUR_MS)]) for _ in range(2)]
             self.check(kind, choice(selectors), margins_ms, choice([1, 2, 5]), choice([(), ("route",), ("version",)]))
 
 
-def results(querier: Querier, sel: Selection, hours: int, by: tuple[str, ...]) -> tuple[list, dict]:
+def results(querier: Querier, sel: Selection, hours: float, by: tuple[str, ...]) -> tuple[list, dict]:
     """Return the integer results of each kind of query, and those that are floats."""
-    step_ms = hours * HOUR_MS
+    step_ms = round(hours * HOUR_MS)
     stacks, totals = querier.merge_by_location(replace(sel, adds_up=True)), querier.totals(sel, step_ms, by, True)
     lines = querier.select_series(
         replace(sel, start_ms=min(sel.end_ms, sel.start_ms + step_ms - 1)), step_ms, by, None, True
@@ -113,12 +120,18 @@ def results(querier: Querier, sel: Selection, hours: int, by: tuple[str, ...]) -
 
 
 @pytest.fixture
+def step_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builder, "MIN_STEP_ROWS", 1)
+
+
+@pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
     with in_process(tmp_path, START_MS) as deployment:
         yield Site(deployment, seed=0, share=0.04)
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("step_blocks")
 @pytest.mark.parametrize(("seed", "share"), [(1, 0.5), (2, 0.05)])
 def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, seed: int, share: float) -> None:
     with in_process(tmp_path, START_MS) as deployment:
@@ -143,6 +156,25 @@ def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, s
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("step_blocks")
+def test_step_blocks_serve_aligned_steps_and_single_frames_and_are_rebuilt(site: Site) -> None:
+    flat, deep = (f'{{service_name="{name}"}}' for name in SERVICES[:2])
+    site.settle()
+    stored = site.files("profiles.parquet")
+    for file in stored:
+        if all(file.parent.name not in day.manifest.blocks for day in OrmSums().days(DEFAULT_TENANT).values()):
+            file.write_bytes(bytes(200) + file.read_bytes()[200:])
+    assert site.check(CPU, flat, hours=1 / 12)["profiles"]
+    assert [site.update_sums() for _ in range(3)] == [2, 2, 0]
+    assert len(site.files("profiles.parquet")) == len(stored)
+    for minutes in (5, 25, 90):
+        assert site.check(CPU, flat, hours=minutes / 60, by=("route",)).keys() == {"sums"}
+    assert site.check(CPU, deep, hours=1 / 12)["profiles"]
+    assert site.check(CPU, flat, margins_ms=(60_000, 0), hours=1 / 12)["profiles"]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("step_blocks")
 def test_sums_are_removed_with_their_profiles_even_without_compaction(site: Site) -> None:
     site.settle()
     assert site.files()

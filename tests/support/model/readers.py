@@ -63,9 +63,10 @@ class Readers:
     def timeline(self, query: Query) -> None:
         step_ms = max(self._rng.choice([1, 7, 60]) * MINUTE_MS, (query.last_ms - query.first_ms) // 200)
         self._timeline(query, step_ms, self._rng.choice(["", "pod", "service_name", "route"]))
-        # Steps of whole hours are read from sums, where those are up to date.
+        # Steps of whole hours or five minutes are read from sums, where those are up to date.
         first_ms, last_ms = query.first_ms // HOUR_MS * HOUR_MS - 1, (query.last_ms // HOUR_MS + 1) * HOUR_MS - 1
         self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "version")
+        self._timeline(replace(query, first_ms=first_ms, last_ms=first_ms + 4 * HOUR_MS), 20 * MINUTE_MS, "version")
 
     def _timeline(self, query: Query, step_ms: int, label: str) -> None:
         lines = self._json("timeline", query, step=f"{step_ms}ms", group_by=label)["series"]
