@@ -31,7 +31,6 @@ class ResourceCase(NamedTuple):
     is_shared: bool = False  #: by two services
     minutes: float = 6  #: within which the message is due
     shares: tuple[float, ...] = (0.5, 1.0)
-    closing_minutes: int = 22
 
 
 def _use_server(pair: tuple[str, str], reaction: str, state: ServiceState, _at: int, _: Random, share: float) -> None:
@@ -93,7 +92,7 @@ CASES = {
         ("disk hangs", "descriptors hangs", "memory hangs"),
         ResourceCase(partial(_fail, RouteState(failure_seconds=8, fallback="HTTP 200")), "orders.py:20"),
     ),
-    "memory vanishes": ResourceCase(_lose_memory, "out of memory", shares=(1.0,), closing_minutes=40),
+    "memory vanishes": ResourceCase(_lose_memory, "out of memory", shares=(1.0,)),
     "descriptors refuses": ResourceCase(_lose_requests, "orders gets less", minutes=15, shares=(1.0,)),
     **{f"proxy {way}": ResourceCase(_lose_requests, "gets less", True, minutes=15) for way in WAYS},
     "proxy drops credentials": ResourceCase(partial(_fail, RouteState(fallback="HTTP 403")), "HTTP 403"),
@@ -113,8 +112,9 @@ def resource_history(case: ResourceCase, share: float, seed: int) -> History:
     start = 30 * MINUTE + STEP * random.randrange(8)
     end, names = start + round(case.minutes + 5) * MINUTE, tuple(service.key for service in services)
     usage = Event("", names, 0, 0, lambda state, at: case.apply(state, at, random, share * (start <= at < end)))
+    closing_minutes = 40 if case.clue in ("ENOMEM", "out of memory") else 22  # trouble with memory may recur
     return History(
-        seed, services, (Event("", (), start, end, usage.apply, True), usage), end + case.closing_minutes * MINUTE
+        seed, services, (Event("", (), start, end, usage.apply, True), usage), end + closing_minutes * MINUTE
     )
 
 
