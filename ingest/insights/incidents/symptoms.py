@@ -128,9 +128,15 @@ def symptoms_of(findings: Iterable[Finding], now_ms: int) -> list[Symptom]:
     for loop in [symptom for symptom in symptoms.values() if symptom.kind is SymptomKind.BLOCKED]:
         victims = [symptom for symptom in symptoms.values() if _waits_for_loop(symptom, loop)]
         symptoms |= {victim.key: replace(victim, cause=replace(victim.cause, wait=Wait.LOOP)) for victim in victims}
-        if loop.is_minor and not victims:
+        if loop.is_minor and not (victims or any(_blocks(symptom, loop) for symptom in symptoms.values())):
             del symptoms[loop.key]
     return list(symptoms.values())
+
+
+def _blocks(symptom: Symptom, loop: Symptom) -> bool:
+    """Return whether a slowdown is that of the line which blocks an event loop."""
+    is_own = (symptom.service, symptom.is_muted, symptom.handler) == (loop.service, loop.is_muted, loop.handler)
+    return is_own and symptom.kind is SymptomKind.SLOW and symptom.cause.has_line_of(loop.cause)
 
 
 def _waits_for_loop(symptom: Symptom, loop: Symptom) -> bool:

@@ -119,8 +119,11 @@ class Judge:
         )
 
     def _fault_of(self, opening: ChatMessage) -> Event | None:
+        # A server that refuses connections is blamed, but the label and the figures are those of its caller.
+        server, is_blamed, _ = opening.text.partition(" refuses connections")
+        culprit = server if is_blamed else opening.labels["service_name"]
         for event in self.history.events:
-            is_there = opening.labels["service_name"] in event.services and event.route in _lead(opening)
+            is_there = culprit in event.services and event.route in _lead(opening)
             if event.is_fault and is_there and event.start < opening.at < event.end + GRACE:
                 return event
         return None

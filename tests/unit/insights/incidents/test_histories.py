@@ -8,9 +8,12 @@ from tests.support.histories.generator import FAULTS, generate
 from tests.support.histories.invariants import Judge
 from tests.support.histories.player import play
 
+#: A caller's failures notify before the outage of its callee, and a slow route before the loop that it blocks.
+RARE_ORDERS = (3038, 3054)
+
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2 * len(FAULTS)))
+@pytest.mark.parametrize("seed", [*range(2 * len(FAULTS)), *RARE_ORDERS])
 def test_messages_are_true(seed: int) -> None:
     history = generate(seed)
     ledger, messages = play(history)
