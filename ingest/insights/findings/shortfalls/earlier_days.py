@@ -108,7 +108,8 @@ def _spread(calls: F64, length: int, rate: float) -> float:
     if len(changes) >= WINDOW_MINUTES:
         drift = (np.quantile(changes, 0.85) / 1.44) ** 2 - np.mean(poisson / earlier[is_alike])
     else:  # all that is not Poisson noise may be drift
-        drift = 2 * (calls[-WINDOW_MINUTES:].var() - rate) / rate**2
+        since_start = calls[int(np.argmax(calls >= rate / 2)) :]  # a service runs before it gets its traffic
+        drift = 2 * (since_start[-WINDOW_MINUTES:].var() - rate) / rate**2
     return math.sqrt(max(0.0, drift) + poisson / rate)
 
 

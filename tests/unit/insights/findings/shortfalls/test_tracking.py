@@ -165,6 +165,14 @@ def test_requests_that_stop_are_compared_with_the_same_weekday(load_last_week: i
     assert fleet.history_reads <= 9
 
 
+@pytest.mark.parametrize("idle_minutes", [0, 0.9, 3])
+def test_the_minutes_before_the_first_request_are_no_ordinary_swing(idle_minutes: float) -> None:
+    fleet = shop()
+    fleet.serve("shop", "GET /", 40 * fleet.during(idle_minutes) - 20 * fleet.during(35))
+
+    assert len(texts(fleet, 35)) == 1
+
+
 def test_requests_that_fade_are_reported_if_earlier_days_were_busy() -> None:
     fleet, onset = shop(3 * DAY), 2 * DAY + 12 * HOUR
     fleet.serve("shop", "GET /", fleet.arrivals(60 * ((onset + 10 - fleet.minutes) / 10).clip(0, 1)))
