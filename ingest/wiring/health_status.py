@@ -124,6 +124,7 @@ def _collect_facts() -> HealthFacts:
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
         storage=storage.facts(),
+        hides_tenants=settings.ACCESS_ENABLED,
     )
 
 
@@ -187,7 +188,6 @@ def collect_once() -> HealthFacts:
         _shards(tenants),
         storage=storage.facts(),
         roster=roster,
-        hides_tenants=settings.ACCESS_ENABLED,
     )
     return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 

@@ -161,3 +161,17 @@ def test_metrics_and_ring_need_authentication_but_probes_do_not(cluster: Cluster
     status, page, _ = cluster.request("GET", "/metrics", headers=bearer(METRICS_TOKEN))
     assert status == 200
     assert b"phlare_denied_requests_total" in page
+
+
+def test_health_without_a_login_does_not_name_a_tenant_whose_uploads_fail(cluster: Cluster) -> None:
+    assert push(cluster, bearer(token(cluster, "xyzzy", "push")), "shop") == 200
+    (obstacle := cluster.data_dir / "bucket" / "xyzzy").touch()
+    try:
+        with pytest.raises(AssertionError):
+            cluster.manage("flush")
+        wait_for(lambda: b"This affects" in cluster.request("GET", "/api/v1/health")[1], 60, "health has the cause")
+
+        for path in ("/api/v1/health", "/ready", "/healthz") * 4:
+            assert b"xyzzy" not in cluster.request("GET", path)[1]
+    finally:
+        obstacle.unlink()
