@@ -101,7 +101,7 @@ class Rise(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     @property
     def lifetime_ms(self) -> int:
-        """How long any other rise is listed, and how long baselines leave it out after its end."""
+        """How long the rise is listed unless it is broken, and how long baselines leave it out after its end."""
         return max(MAX_RISE_MS, MAX_RISE_CALLS * self.interval_ms)
 
 

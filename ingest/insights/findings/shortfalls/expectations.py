@@ -16,6 +16,7 @@ from ingest.insights.findings.shortfalls.thresholds import BUSY_RATE, MIN_RATE_M
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import Server, StatusClass, class_of
 
+#: Errors are confined to a route that has more than this share of them.
 _CONFINED_SHARE: Final = 0.8
 
 
