@@ -21,11 +21,7 @@ from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
-_SAMPLE_COUNT = re.compile(r"\b(?:process_cpu|wall):samples\b")
-_SAMPLES_WARNING = (
-    "Sample counts are not proportional to time if the sample rate varies, as it does under phlare run. "
-    "Use --type cpu or --type wall."
-)
+_SAMPLE_COUNT = re.compile(r"\b(process_cpu|wall):samples\b")
 _WALL_TYPE = "wall:wall:nanoseconds:wall:nanoseconds"
 #: Matches a selector for the calls of a route or task.
 _OF_CALLS = re.compile(r"[{,]\s*(route|task)\s*=")
@@ -80,8 +76,7 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
     """
     server = context.server()
     parameters = dict(chosen.parameters(server))
-    if _SAMPLE_COUNT.search(f"{parameters.get('profile_type', '')} {chosen.selector}"):
-        click.echo(_SAMPLES_WARNING, err=True)
+    _warn_of_sample_counts(server, chosen, parameters)
     if per_call:
         top_per_call(server, parameters, limit, context.as_json)
         return
@@ -227,6 +222,20 @@ def _top(server: Server, chosen: QueryOptions, parameters: dict[str, str]) -> di
             click.echo(f"Wall time, because only {cpu} of these calls' time is CPU time. --type cpu shows that part.")
             return wall
     return result
+
+
+def _warn_of_sample_counts(server: Server, chosen: QueryOptions, parameters: dict[str, str]) -> None:
+    """Print a warning if sample counts were chosen although the same profiles have times."""
+    if not (match := _SAMPLE_COUNT.search(f"{parameters.get('profile_type', '')} {chosen.selector}")):
+        return
+    _, brace, matchers = parameters["query"].partition("{")
+    known = replace(chosen, selector=match[1] + brace + matchers).types(server)
+    if any(type_id.split(":")[2] == "nanoseconds" for type_id in known):
+        click.echo(
+            "Sample counts are not proportional to time if the sample rate varies, as it does under phlare run. "
+            f"Use --type {match[1].removeprefix('process_')}.",
+            err=True,
+        )
 
 
 def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:

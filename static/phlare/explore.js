@@ -305,7 +305,7 @@ function showGraph(response) {
   $('facts').textContent = panel.facts();
   showChoiceNotices();
   const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
-  setNotices('facts', [samplesNotice(state.values.type), hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  setNotices('facts', [samplesNotice(state.values.type, typesOf(services.types, state.values.query)), hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
 function hiddenNotice(response) {

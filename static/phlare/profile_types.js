@@ -30,9 +30,10 @@ export function typeTitle(id) {
   return TITLES.get(`${name}:${sample}`) ?? `${name === sample ? name : `${name} · ${sample}`} (${unit})`;
 }
 
-/** A notice for a type that counts CPU or wall samples, or null. */
-export function samplesNotice(id) {
-  if (!/^(process_cpu|wall):samples:/.test(id)) return null;
+/** A notice for a type that counts CPU or wall samples whose times are among `types`, or null. */
+export function samplesNotice(id, types) {
+  const name = /^(process_cpu|wall):samples:/.exec(id)?.[1];
+  if (!types.some((other) => other.startsWith(`${name}:`) && other.split(':')[2] === 'nanoseconds')) return null;
   return ['info', 'Sample counts are not proportional to time if the sample rate varies, as it does under phlare run. Select CPU or Wall time to compare functions.'];
 }
 

@@ -13,8 +13,10 @@ test('internal types are offered on request, or if one is selected', () => {
   assert.deepEqual(offeredTypes(all, PLAIN[0], true), all);
 });
 
-test('only the counts of CPU and wall samples get a warning', () => {
-  assert.match(samplesNotice('wall:samples:count:wall:nanoseconds')[1], /not proportional to time/);
-  assert.equal(samplesNotice('process_cpu:cpu:nanoseconds:cpu:nanoseconds'), null);
-  assert.equal(samplesNotice('running_calls:samples:count::'), null);
+test('only the counts of CPU and wall samples get a warning, if their times exist', () => {
+  const times = ['wall:wall:nanoseconds:wall:nanoseconds', 'process_cpu:cpu:nanoseconds:cpu:nanoseconds'];
+  assert.match(samplesNotice('wall:samples:count:wall:nanoseconds', times)[1], /not proportional to time/);
+  assert.equal(samplesNotice('wall:samples:count:wall:nanoseconds', times.slice(1)), null);
+  assert.equal(samplesNotice(times[1], times), null);
+  assert.equal(samplesNotice('running_calls:samples:count::', times), null);
 });

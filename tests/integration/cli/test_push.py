@@ -44,6 +44,14 @@ def test_options_set_the_profile_type_of_a_stacks_file(phlare: Run, stacks: Path
     wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "the samples are stored")
 
 
+def test_top_does_not_advise_a_time_that_a_file_lacks(phlare: Run, stacks: Path) -> None:
+    push(phlare, stacks, "cli-counts")
+
+    top = phlare("top", "cli-counts")
+
+    assert (top.stdout.split()[0], top.stderr) == ("15", "")
+
+
 def test_a_file_pushed_again_is_deduplicated_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
     first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
 
