@@ -53,7 +53,8 @@ class ServiceCounts:
     statuses: dict[Handler, dict[str, F64]] = field(default_factory=dict)  #: of the calls that did not fail
     #: A late failure is subtracted from the status ``ok``, which can therefore be negative.
     attempts: dict[Server, dict[str, F64]] = field(default_factory=dict)
-    callers: dict[Server, dict[Handler, F64]] = field(default_factory=dict)  #: the attempts of each handler
+    #: The attempts of each handler, by status.
+    callers: dict[Server, dict[Handler, dict[str, F64]]] = field(default_factory=dict)
     sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, without delayed ones
     consumed: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task
     heartbeats: dict[str, F64] = field(default_factory=dict)  #: of running programs, by release
@@ -131,8 +132,8 @@ class WorkCounts:
             _add(statuses := own.attempts.setdefault(attempt.server, {}), attempt.status, row)
             if attempt.is_late:
                 _add(statuses, "ok", -row)
-            elif handler:
-                _add(own.callers.setdefault(attempt.server, {}), handler, row)
+            if handler:
+                _add(own.callers.setdefault(attempt.server, {}).setdefault(handler, {}), attempt.status, row)
         elif kind in (TASKS_SENT, TASKS_DELAYED):
             _add(own.sent, parse_sent_task(leaf), row if kind is TASKS_SENT else -row)
         elif kind is HEARTBEATS:

@@ -141,6 +141,13 @@ def is_confined(counts: WorkCounts, work: Work, status: str, step: int) -> bool:
     )
 
 
+def affected_callers(counts: WorkCounts, work: Work, status: str, steps: slice) -> list[Handler]:
+    """Return the handlers whose attempts on the work's server had a status, the most affected first."""
+    callers = counts.services[work.service].callers.get(work.server, {}) if work.server else {}
+    errors = {handler: rows[status][steps].sum() for handler, rows in callers.items() if status in rows}
+    return sorted(filter(errors.__getitem__, errors), key=lambda handler: (-errors[handler], handler))
+
+
 def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[str, F64]:
     """Return the counts sent to ``work``, by profiled caller. ``links`` has the service behind each address."""
     if work.is_of_tasks:

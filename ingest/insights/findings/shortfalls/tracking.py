@@ -15,7 +15,15 @@ from ingest.insights.calls.totals import F64
 from ingest.insights.findings.shortfalls.comparison import Onset, find_onset, has_recovered, main_error
 from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.earlier_days import HistoryReader, Precedent, find_precedent
-from ingest.insights.findings.shortfalls.expectations import Basis, Work, is_confined, list_work, sent_to, series_of
+from ingest.insights.findings.shortfalls.expectations import (
+    Basis,
+    Work,
+    affected_callers,
+    is_confined,
+    list_work,
+    sent_to,
+    series_of,
+)
 from ingest.insights.findings.shortfalls.thresholds import (
     BASELINE_MINUTES,
     BUSY_RATE,
@@ -36,7 +44,7 @@ from ingest.insights.findings.thresholds import MIN_BAD_CALLS
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_MINUTE
 
-#: With more handlers in one shortfall, that of the whole service stands for them.
+#: With more handlers in one shortfall, that of the whole service stands for them. A message names no more either.
 _MAX_HANDLERS: Final = 3
 #: Per check, because each takes several queries. The other falls wait for the next one.
 _MAX_PRECEDENTS: Final = 5
@@ -65,6 +73,8 @@ class Shortfall(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     status: str = ""  #: of most errors lately
     unrouted: int = 0  #: additional requests that matched no route
     senders: dict[str, int] = {}  #: what each profiled caller or producer has sent
+    callers: tuple[str, ...] = ()  #: the titles of the handlers that got most of a server's errors
+    unnamed_callers: int = 0
     is_running: bool = True
     utilization: float | None = None  #: of the service's task workers
 
@@ -329,15 +339,19 @@ class _Tracker:
             last - step
         )
         senders = {} if work.server else sent_to(counts, work, self.links)
+        status = main_error(series, max(step, last - NEAR_MINUTES)) or shortfall.status
+        callers = affected_callers(counts, work, status, slice(step, last))
         return replace(
             shortfall,
             last_ms=min(counts.start_ms + last * MS_PER_MINUTE, counts.end_ms),
             counted_ms=counts.start_ms + step * MS_PER_MINUTE,
             expected=round(expected[step:last].sum()),
             succeeded=round(series.succeeded[step:last].sum()),
-            status=main_error(series, max(step, last - NEAR_MINUTES)) or shortfall.status,
+            status=status,
             unrouted=max(0, round(added)) if step >= NEAR_MINUTES and not work.is_of_tasks else 0,
             senders={name: round(row[step:last].sum()) for name, row in senders.items()},
+            callers=tuple(handler.title for handler in callers[:_MAX_HANDLERS]),
+            unnamed_callers=len(callers[_MAX_HANDLERS:]),
             is_running=counts.is_running(work.service),
             utilization=counts.utilization(work.service),
         )

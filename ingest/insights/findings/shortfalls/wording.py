@@ -30,7 +30,7 @@ def shortfall_finding(shortfall: Shortfall) -> Finding:
         change = f"{missing} of {expected} {'failed' if class_of(status) is StatusClass.FAILED else 'rejected'}"
         blamed = server if blames_server(status) else None
         cause = Cause(reason=status, server=blamed, destination=server.destination, release=shortfall.release)
-        note = _note("The calls went to {} before.", work.former_server.title) if work.former_server else ()
+        note = _of_server(shortfall)
     elif work.basis is Basis.STATUSES:
         is_rejection = class_of(status) is StatusClass.REJECTED
         kind = SymptomKind.REJECTING if is_rejection else SymptomKind.DIVERTED
@@ -110,6 +110,14 @@ def _note(words: str, *names: str) -> Note:
 
 def _senders(shortfall: Shortfall) -> str:
     return ", ".join(name for name, sent in shortfall.senders.items() if sent)
+
+
+def _of_server(shortfall: Shortfall) -> Note:
+    former, more = shortfall.work.former_server, shortfall.unnamed_callers
+    sentences = {"The calls went to {} before.": former.title} if former else {}
+    if shortfall.callers:
+        sentences[f"That affects {{}}{f' and {more} more' if more else ''}."] = ", ".join(shortfall.callers)
+    return _note(" ".join(sentences), *sentences.values()) if sentences else ()
 
 
 def _of_queue(shortfall: Shortfall) -> Note:

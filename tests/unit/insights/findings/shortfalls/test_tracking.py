@@ -195,6 +195,22 @@ def test_a_misspelt_address_or_queue_is_compared_with_the_one_that_it_replaced()
     assert "queue mial, 0 of " in queue
 
 
+@pytest.mark.parametrize(
+    ("routes", "note"), [(1, "GET /0."), (3, "GET /2, GET /1, GET /0."), (5, "GET /4, GET /3, GET /2 and 2 more.")]
+)
+def test_the_routes_that_get_a_destinations_errors_are_named(routes: int, note: str) -> None:
+    fleet, partner = shop(), "http partner:443"
+    fleet.attempt("shop", partner, 5, "HTTP 200", "/unaffected")
+    fleet.attempt("shop", partner, fleet.during(10, 1), "HTTP 429", "/unaffected")
+    for number in range(routes):
+        fleet.attempt("shop", partner, (20 + number) * fleet.during(0, ONSET), "HTTP 200", f"/{number}")
+        fleet.attempt("shop", partner, (20 + number) * fleet.during(ONSET), "HTTP 429", f"/{number}")
+
+    [text] = texts(fleet)
+
+    assert text.endswith(f" That affects {note}")
+
+
 def test_one_task_that_is_dropped_is_found_among_many_that_run() -> None:
     fleet = shop()
     for task, rate in (("invoice", 10), ("mail", 300)):
