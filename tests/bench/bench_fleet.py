@@ -29,6 +29,7 @@ from statistics import fmean, median
 from typing import NamedTuple
 from urllib.parse import urlencode
 
+import msgspec
 import psutil
 
 from ingest.profiles.call_types import CPU_TIME
@@ -252,6 +253,16 @@ def kept_blocks(cluster: Cluster) -> set[str]:
         return {ulid for (ulid,) in database.execute("SELECT ulid FROM ingest_blockrecord WHERE state = 'kept'")}
 
 
+def show_checks(cluster: Cluster) -> None:
+    """Show how long the latest run of each check took, for all services together."""
+    took_ms = Counter[str]()
+    with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
+        for name, document in database.execute("SELECT name, document FROM ingest_checkrecord WHERE tenant != ''"):
+            took_ms[name] += msgspec.msgpack.decode(document).get("took_ms", 0)
+    for name, total_ms in took_ms.most_common():
+        show(f"the latest run of the check {name}", total_ms, "ms")
+
+
 def pushed(
     fleets: Sequence[tuple[Cluster, int]], uploads: Sequence[Upload], minutes: int, has_distinct_code: bool
 ) -> list[Replay]:
@@ -282,6 +293,7 @@ def measure(fleet: Replay, small: Replay | None = None, *, replicas: int) -> Non
         with one.counting_cpu():
             compact_all(one.cluster)
     fleet.show_queries("blocks")
+    show_checks(fleet.cluster)
     count = fleet.statuses.total()
     roles = ", ".join(f"{role} {seconds / count * 1e3:.2f}" for role, seconds in fleet.cpu_seconds.most_common())
     show("server CPU per upload", fleet.cpu_ms_per_upload, "ms", "<= 8" if replicas == 1 else "", roles)
