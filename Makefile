@@ -36,7 +36,7 @@ fix: $(VENV)/dev.stamp  ## Format the code and fix what the linter can
 # tests/ci/stages.py has the tests and the number of workers of each stage.
 STAGE = $(PYTEST) -n auto --dist loadgroup --no-loadscope-reorder --stage
 
-test: kernels  ## Run the unit and Django tests, and one real cluster from end to end; needs no other programs
+test: kernels  ## Run all quick tests, and one real cluster from end to end; needs no other programs
 ifeq ($(ARGS),)
 	$(STAGE)=unit
 else

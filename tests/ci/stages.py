@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+#: The marker that moves a test from the stage of its folder to ``make test``.
+QUICK = "quick"
 
 
 @dataclass(frozen=True)
@@ -39,12 +41,18 @@ class Stage:
         """Return whether pytest has to collect a file or folder for this stage."""
         if any(is_within(own, path) for own in self.paths):
             return True
+        if self is stage_of(path, (QUICK,)) and _may_have_marker(path, (QUICK,)):
+            return True
         if stage_of(path, self.markers) is not self:
             return False
-        if self.has_literal_markers and path.endswith(".py"):
-            source = (ROOT / path).read_text("utf-8")
-            return any(f"mark.{marker}" in source for marker in self.markers)
+        return not self.has_literal_markers or _may_have_marker(path, self.markers)
+
+
+def _may_have_marker(path: str, markers: Collection[str]) -> bool:
+    if not path.endswith(".py"):
         return True
+    source = (ROOT / path).read_text("utf-8")
+    return any(f"mark.{marker}" in source for marker in markers)
 
 
 def _below(folder: str, names: str) -> tuple[str, ...]:
@@ -130,6 +138,8 @@ def stage_of(path: str, markers: Collection[str]) -> Stage:
 
     Of the stages that match, one with markers has priority, and then the one with the longest path.
     """
+    if QUICK in markers and "external" not in markers:
+        return BY_NAME["unit"]
     matches = (
         (bool(stage.markers), len(own), stage.name)
         for stage in BY_NAME.values()

@@ -57,6 +57,12 @@ def test_the_promises_are_checked_in_every_run(stages_by_test: dict[str, str], p
     assert stages <= {stage.name for stage in STAGES if stage.is_fixed}
 
 
+@pytest.mark.timeout(600)
+def test_a_quick_test_of_a_real_server_is_in_make_test(stages_by_test: dict[str, str]) -> None:
+    stages = {stage for test, stage in stages_by_test.items() if "queues/test_rate_limit.py" in test}
+    assert stages == {"unit", "integration"}
+
+
 def test_every_path_of_a_stage_exists() -> None:
     """After a renaming, a stage would otherwise miss its tests."""
     paths = [path for stage in BY_NAME.values() for path in (*stage.paths, *stage.ignores)]

@@ -99,7 +99,6 @@ def test_the_service_page_sums_the_cost_of_the_profiler(tmp_path: Path) -> None:
     assert "2.0 s of CPU time, which adds 2.0 % to the service's (threads 0.6 %, uploader 1.4 %). This leaves" in cost
 
 
-@pytest.mark.slow
 def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path) -> None:
     calls = [*steady(-900, -700), Call(-630, labels=REPORT, stack=at_line(40, "render")), Call(-610), Call(-604)]
     dying = process(1).serve(-900, -600, calls, "out of memory")

@@ -68,6 +68,7 @@ def test_cpu_time_is_attributed_to_the_function_that_used_it(kind: str) -> None:
     assert score(true, seconds.__getitem__) > MIN_SCORE, (true, seconds)
 
 
+@pytest.mark.quick
 def test_a_paused_program_loses_no_signal() -> None:
     with subprocess.Popen([sys.executable, "-c", SIGNALLED], stdout=subprocess.PIPE, text=True) as program:
         program.stdout.readline()
@@ -90,6 +91,7 @@ def test_native_adds_the_frames_of_c_libraries() -> None:
             program.send_signal(signal.SIGKILL)
 
 
+@pytest.mark.quick
 def test_a_child_of_a_sleeping_parent_is_found() -> None:
     with subprocess.Popen(["sh", "-c", "sleep 300 & echo $!; wait"], stdout=subprocess.PIPE) as parent:
         child = int(parent.stdout.readline())

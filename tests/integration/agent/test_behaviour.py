@@ -61,6 +61,7 @@ def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: st
 
 @pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize("name", ["fork_alone", "fork_beside_thread"])
+@pytest.mark.external
 def test_the_profiler_does_not_change_fork_warnings(receiver: ProfileReceiver, python: str, name: str) -> None:
     command = (python, "behaviour.py", name)
 
@@ -68,6 +69,7 @@ def test_the_profiler_does_not_change_fork_warnings(receiver: ProfileReceiver, p
 
 
 @pytest.mark.parametrize("python", PYTHONS)
+@pytest.mark.external
 def test_one_binary_reads_stacks_labels_locks_and_exceptions_of_each_python(
     receiver: ProfileReceiver, python: str
 ) -> None:

@@ -52,6 +52,7 @@ def leaves(receiver: ProfileReceiver, sample_type: str) -> list[str]:
         ("os.abort()", -signal.SIGABRT, "signal SIGABRT", "process ended: signal SIGABRT"),
     ],
 )
+@pytest.mark.quick
 def test_a_script_is_a_run_with_its_exit_status(
     receiver: ProfileReceiver, code: str, status: int, ending: str, failure: str | None
 ) -> None:
@@ -65,6 +66,7 @@ def test_a_script_is_a_run_with_its_exit_status(
 
 
 @pytest.mark.parametrize(("variable", "code"), [("1", ""), ("", "import faulthandler; faulthandler.enable()")])
+@pytest.mark.quick
 def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, variable: str, code: str) -> None:
     code += "\nif os.fork() == 0: crash()\nprint(os.waitstatus_to_exitcode(os.wait()[1]))"
 
@@ -82,6 +84,7 @@ def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, 
         ("1", "os.abort()", "culprit()"),
     ],
 )
+@pytest.mark.quick
 def test_a_stack_overflow_and_an_abort_have_their_exact_stack(
     receiver: ProfileReceiver, faulthandler: str, statement: str, start: str
 ) -> None:
@@ -119,6 +122,7 @@ void start(int is_hotspot) {
 
 
 @pytest.mark.parametrize(("is_hotspot", "number"), [(True, signal.SIGABRT), (False, signal.SIGSEGV)])
+@pytest.mark.external
 def test_another_runtime_still_handles_a_crash(
     receiver: ProfileReceiver, tmp_path: Path, is_hotspot: bool, number: int
 ) -> None:
@@ -130,6 +134,7 @@ def test_another_runtime_still_handles_a_crash(
     wait_for(lambda: receiver.total("deaths", "crash") == 1, 60, "the death arrives with its stack")
 
 
+@pytest.mark.quick
 def test_a_worker_that_calls_sys_exit_with_an_error_is_a_death(receiver: ProfileReceiver) -> None:
     receiver.profile(python("for status in (0, 1):\n if os.fork() == 0: serve(); sys.exit(status)\n os.wait()"))
     wait_for(lambda: receiver.total("heartbeats", "stopped"), 60, "the last upload arrives")
@@ -161,6 +166,7 @@ print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
     assert 200 < receiver.total("peak_memory") >> 20 < 260
 
 
+@pytest.mark.quick
 def test_the_last_resident_memory_is_from_before_the_interpreter_frees_its_objects(receiver: ProfileReceiver) -> None:
     receiver.profile(python("table = b'x' * (100 << 20)"))
     wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
@@ -182,6 +188,7 @@ def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver) -> N
 
 
 @pytest.mark.parametrize("end", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(0)"])
+@pytest.mark.quick
 def test_the_last_heap_of_a_worker_outlasts_its_successor(receiver: ProfileReceiver, end: str) -> None:
     code = f"""
 def load(): return b"x" * (100 << 20)
@@ -243,6 +250,7 @@ def test_the_fallback_reports_a_call_that_hangs_and_is_killed(receiver: ProfileR
         (("--init",), "sys.exit(0)", 0, []),
     ],
 )
+@pytest.mark.external
 def test_the_end_of_a_container_loses_no_call(
     receiver: ProfileReceiver, options: tuple[str, ...], end: str, status: int, deaths: list[str]
 ) -> None:
@@ -259,6 +267,7 @@ os.read(ready, 1); serve()
     assert (done.returncode, receiver.total("calls"), leaves(receiver, "deaths")) == (status, 40, deaths), done.stderr
 
 
+@pytest.mark.external
 def test_the_init_reaps_orphans(receiver: ProfileReceiver) -> None:
     code = """
 orphan = int(subprocess.check_output(["sh", "-c", "sleep 0.1 >/dev/null & echo $!"]))

@@ -112,6 +112,7 @@ def write_expired_certificate(path: Path) -> None:
     path.write_bytes(private + builder.sign(key, None).public_bytes(Encoding.PEM))
 
 
+@pytest.mark.quick
 def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileReceiver, tmp_path: Path) -> None:
     write_expired_certificate(certificate := tmp_path / "expired.pem")
     with QueueRedis() as redis:
@@ -131,6 +132,7 @@ def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileRecei
     assert not [text for text in receiver.texts if "xyzzy" in text or text == "<reason>"]
 
 
+@pytest.mark.quick
 def test_a_script_that_fails_has_a_reason_too(receiver: ProfileReceiver) -> None:
     run([*receiver.phlare_run(), sys.executable, "-c", "open('/dev/full', 'wb', 0).write(b'x')"])
     wait_for(lambda: receiver.total("outcomes"), 30, "the run arrives")

@@ -146,6 +146,7 @@ def test_celery_queues_have_no_delay_and_are_bounded_in_number(receiver: Profile
     assert [receiver.total("calls", queue=queue) for queue in ("0.mail", "user.0", "[other]")] == [3, 1, 2]
 
 
+@pytest.mark.quick
 def test_a_library_that_cannot_be_hooked_is_reported(receiver: ProfileReceiver, tmp_path: Path) -> None:
     for file in ("grpc/__init__.py", "grpc/aio.py"):
         (tmp_path / file).parent.mkdir(exist_ok=True)
@@ -190,6 +191,7 @@ def test_a_graphql_route_is_split_into_a_bounded_number_of_operations(receiver: 
     assert done.stderr.count("GraphQL operations is reached") == 1
 
 
+@pytest.mark.quick
 def test_own_calls_need_no_profiler() -> None:
     done = run([sys.executable, "integrated.py", "own_calls"])
 

@@ -92,6 +92,7 @@ def dead_url() -> Iterator[str]:
         yield f"http://127.0.0.1:{unused.getsockname()[1]}"
 
 
+@pytest.mark.quick
 def test_the_program_has_its_pid_arguments_status_and_no_child(receiver: ProfileReceiver, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("import builtins\nbuiltins.is_mine = True\n")
     code = """
@@ -107,12 +108,14 @@ sys.exit(3)
     assert (json.loads(output), process.returncode) == ([process.pid, ["--url", "x"], True], 3)
 
 
+@pytest.mark.quick
 def test_a_command_inherits_no_ignored_signal(receiver: ProfileReceiver) -> None:
     command = ["grep", "SigIgn", "/proc/self/status"]
     assert run([*phlare_run(receiver.url), *command]).stdout == run(command).stdout != ""
 
 
 @pytest.mark.parametrize("where", ["script", "PYTHONPATH", "sys.path"])
+@pytest.mark.quick
 def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tmp_path: Path, where: str) -> None:
     names = ["calendar", "dataclasses", "difflib", "inspect", "json", "struct", "token", "typing"]
     project = tmp_path / "project"
@@ -137,10 +140,12 @@ def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tm
         ["-c", "import dataclasses, inspect; print(dataclasses.inspect is inspect, type(inspect.__spec__.loader))"],
     ],
 )
+@pytest.mark.quick
 def test_modules_that_the_profiler_uses_work_as_usual(receiver: ProfileReceiver, arguments: list[str]) -> None:
     assert run([*phlare_run(receiver.url), PYTHON, *arguments]).stdout == run([PYTHON, *arguments]).stdout != ""
 
 
+@pytest.mark.quick
 def test_the_command_and_the_program_import_nothing_heavy(receiver: ProfileReceiver) -> None:
     imports = run([*phlare_run(receiver.url), PYTHON, "-c", "pass"], PYTHONPROFILEIMPORTTIME="1").stderr
     names = {line.rpartition("|")[2].strip() for line in imports.splitlines()}
@@ -160,6 +165,7 @@ def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
 
 
 @pytest.mark.parametrize("prefix", [[], ["sh", "-c", 'exec "$@"', "sh"]])
+@pytest.mark.quick
 def test_isolated_python_gives_one_line_without_link(receiver: ProfileReceiver, prefix: list[str]) -> None:
     done = run([*phlare_run(receiver.url), *prefix, PYTHON, "-I", "-c", "print('done')"])
 
@@ -269,6 +275,7 @@ def test_a_terminal_shows_the_top_functions_and_the_link_to_the_run(
     assert [one for one in receiver.samples if not start_ms <= one.time_ns // 10**6 < end_ms] == []
 
 
+@pytest.mark.quick
 def test_without_a_server_the_profile_is_saved_and_old_ones_are_deleted(dead_url: str, cache: Path) -> None:
     cache.mkdir(parents=True)
     for number in range(MAX_CACHED_FILES):

@@ -167,6 +167,7 @@ def test_no_path_key_header_or_credential_reaches_an_upload(
         assert receiver.total(f"backlog_{kind}", call_kind="run") == receiver.total(kind)
 
 
+@pytest.mark.quick
 def test_a_setting_turns_them_off(receiver: ProfileReceiver, services: Services) -> None:
     code = (
         f"import redis, sqlite3; redis.from_url({services.redis_url!r}).ping(); sqlite3.connect('').execute('SELECT 1')"

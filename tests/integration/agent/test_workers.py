@@ -85,6 +85,7 @@ def workers(receiver: ProfileReceiver, pool: str) -> int:
     ],
     ids=["gunicorn", "preload", "uvicorn", "lifespan", "celery"],
 )
+@pytest.mark.quick
 def test_a_crash_at_boot_is_one_death_with_its_exception_and_line(
     receiver: ProfileReceiver, tmp_path: Path, arguments: str, source: str, ending: str, exception: str
 ) -> None:

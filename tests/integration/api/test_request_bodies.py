@@ -90,6 +90,7 @@ def services(port: int) -> list[str]:
 
 
 @pytest.mark.parametrize(("stacks", "size"), [(1, 1), (3, 100), (20_000, 65_536)])
+@pytest.mark.quick
 def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     body = push_body(stacks)
     status, headers, response = request(
@@ -99,6 +100,7 @@ def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     assert f"pieces-{stacks}" in services(port)
 
 
+@pytest.mark.quick
 def test_an_empty_chunked_push_is_rejected(port: int) -> None:
     status, _, response = request(
         port, "POST", f"/{PUSH}", iter(()), Content_Type="application/proto", Transfer_Encoding="chunked"
@@ -106,6 +108,7 @@ def test_an_empty_chunked_push_is_rejected(port: int) -> None:
     assert (status, json.loads(response)["code"]) == (400, "invalid_argument")
 
 
+@pytest.mark.quick
 def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
     profile = gzip.compress(pprof(time_ns=time.time_ns()))
     path = "/api/v1/profiles?service_name=rest-pieces"
@@ -115,6 +118,7 @@ def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
 
 
 @pytest.mark.parametrize("path", ["ingest", "pyroscope/ingest"])
+@pytest.mark.quick
 def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path: str) -> None:
     service = f"{path.replace('/', '-')}-pieces"
     body = form(("profile", gzip.compress(pprof(time_ns=time.time_ns()))), ("sample_type_config", b"{}"))
@@ -130,6 +134,7 @@ def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path:
     assert service in services(port)
 
 
+@pytest.mark.quick
 def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port: int) -> None:
     path = "/querier.v1.QuerierService/ProfileTypes"
     pieces = in_pieces(b" " * (3 << 20), 1 << 16)
@@ -147,6 +152,7 @@ def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port
     assert request(port, "GET", "/healthz", None)[0] == 200
 
 
+@pytest.mark.quick
 def test_a_truncated_body_is_not_stored(port: int) -> None:
     body = push_body(7)
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
@@ -158,6 +164,7 @@ def test_a_truncated_body_is_not_stored(port: int) -> None:
     assert "pieces-7" not in services(port)
 
 
+@pytest.mark.quick
 def test_one_connection_carries_several_requests(port: int) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
     for stacks in (11, 12):

@@ -76,6 +76,7 @@ def leaks(receiver: ProfileReceiver, folder: Path, arguments: str, last_type: st
 
 
 @pytest.mark.parametrize("number", range(len(COMMAND_LINES)))  # a test's name is part of its folder's
+@pytest.mark.quick
 def test_arguments_stay_private(tmp_path: Path, number: int) -> None:
     (tmp_path / "invite.py").write_text(PAUSE)
     with receiving() as receiver:

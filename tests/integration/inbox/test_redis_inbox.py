@@ -57,6 +57,7 @@ class Process:
         return found
 
 
+@pytest.mark.quick
 def test_rows_are_returned_with_their_counts_most_recently_changed_first(client: redis.Redis) -> None:
     process = Process(client)
     for pod in (1, 2, 1, 3):
@@ -68,6 +69,7 @@ def test_rows_are_returned_with_their_counts_most_recently_changed_first(client:
     assert (row.first_ms, row.document["at_ms"]) == (1_000, 1_002)
 
 
+@pytest.mark.quick
 def test_the_flush_interval_is_longer_after_a_large_batch_of_rows(client: redis.Redis) -> None:
     process = Process(client)
     pauses = []
@@ -79,6 +81,7 @@ def test_the_flush_interval_is_longer_after_a_large_batch_of_rows(client: redis.
     assert pauses == [PERIOD_SECONDS, BUSY_PERIOD_SECONDS, PERIOD_SECONDS]
 
 
+@pytest.mark.quick
 def test_counts_of_several_processes_are_summed(client: redis.Redis) -> None:
     one, other = Process(client), Process(client)
     for process in (one, other, one):
@@ -88,6 +91,7 @@ def test_counts_of_several_processes_are_summed(client: redis.Redis) -> None:
     assert sorted(other.shown()) == [("1", "accepted", 3), ("1", "rejected", 3)]
 
 
+@pytest.mark.quick
 def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1, "team-a")
@@ -98,6 +102,7 @@ def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     assert process.shown("stranger") == []
 
 
+@pytest.mark.quick
 def test_a_busy_healthy_fleet_does_not_evict_a_failing_pod(client: redis.Redis) -> None:
     process = Process(client, max_rows=5)
     process.push(0, outcome=Outcome.REJECTED)
@@ -109,6 +114,7 @@ def test_a_busy_healthy_fleet_does_not_evict_a_failing_pod(client: redis.Redis) 
     assert ("0", "rejected", 1) in shown
 
 
+@pytest.mark.quick
 def test_the_least_recently_active_tenants_lose_their_inbox(client: redis.Redis) -> None:
     process = Process(client, max_tenants=2)
     for tenant in ("a", "b", "a", "c"):
@@ -120,6 +126,7 @@ def test_the_least_recently_active_tenants_lose_their_inbox(client: redis.Redis)
     assert not client.exists(*inbox_keys("b"))
 
 
+@pytest.mark.quick
 def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
     process = Process(client, ttl_seconds=60)
     process.push(1)
@@ -128,6 +135,7 @@ def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
     assert all(0 < client.ttl(key) <= 60 for key in inbox_keys("team-a"))
 
 
+@pytest.mark.quick
 def test_a_follower_misses_no_row_after_redis_loses_the_inbox(client: redis.Redis) -> None:
     process = Process(client)
     for pod in range(5):
@@ -148,6 +156,7 @@ def test_a_follower_misses_no_row_after_redis_loses_the_inbox(client: redis.Redi
     ),
     st.integers(0, 2**32),
 )
+@pytest.mark.quick
 def test_the_inbox_stays_bounded_and_retains_the_newest_rows(
     client: redis.Redis, pushes: list[tuple[int, str, Outcome]], seed: int
 ) -> None:
@@ -179,6 +188,7 @@ def test_the_inbox_stays_bounded_and_retains_the_newest_rows(
         }
 
 
+@pytest.mark.quick
 def test_without_redis_recording_does_not_block_and_the_writer_resumes_afterwards(server: Server) -> None:
     client = redis.Redis(unix_socket_path=str(server.socket), socket_timeout=1, retry=None)
     process = Process(client)
@@ -195,6 +205,7 @@ def test_without_redis_recording_does_not_block_and_the_writer_resumes_afterward
     client.close()
 
 
+@pytest.mark.quick
 def test_a_thread_flushes_pushes_to_redis_within_a_second(client: redis.Redis) -> None:
     process = Process(client)
     process.writer.start()

@@ -84,6 +84,7 @@ def test_celery_drops_a_connection_whose_server_became_a_replica(pair: Replicate
 
 
 @pytest.mark.parametrize("options", ["?db=3", "?db=3&protocol=2"])
+@pytest.mark.quick
 def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options: str) -> None:
     owner = server.client()
     owner.config_set("requirepass", "s/cret")
@@ -97,6 +98,7 @@ def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options
     client.close()
 
 
+@pytest.mark.quick
 def test_two_hundred_threads_can_block_on_one_redis_client_concurrently(server: Server) -> None:
     client = redis_client(f"unix://{server.socket}", 30, 5)
     with ThreadPoolExecutor(200) as threads:
@@ -134,6 +136,7 @@ REDIS_5 = b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"
 
 
 @pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5 or older")], ids=["6.0", "5"])
+@pytest.mark.quick
 def test_a_server_that_is_too_old_is_rejected_with_its_version(greeting: bytes, version: str) -> None:
     message = rf"too old: Redis 6.2 or later, or Valkey, is required.*{version}"
     with (
@@ -163,6 +166,7 @@ def test_no_process_starts_on_a_server_that_is_too_old(role: str, module: str, t
     )
 
 
+@pytest.mark.quick
 def test_one_rejected_write_does_not_stop_pushes_when_memory_usage_cannot_be_read(server: Server) -> None:
     server.client().execute_command("ACL", "SETUSER", "app", "on", ">x", "~*", "&*", "+@all", "-info")
     client = redis_client(f"unix://app:x@{server.socket}", 2, 2)

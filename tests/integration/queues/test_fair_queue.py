@@ -97,6 +97,7 @@ def turns(worker: Worker, count: int) -> str:
     return "".join(name[0] for name in worker.cache.read[::BLOCKS_A_SLICE])
 
 
+@pytest.mark.quick
 def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
     for _ in range(10):
         send_request(client, "large", 5)
@@ -106,6 +107,7 @@ def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Re
     assert turns(worker, 6) == "lsolsl"
 
 
+@pytest.mark.quick
 def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, worker: Worker) -> None:
     send_request(client, "team", 6, "a")
     assert turns(worker, 2) == "aa"
@@ -114,6 +116,7 @@ def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, wo
     assert turns(worker, 2) == "aa"
 
 
+@pytest.mark.quick
 def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
     for tenant, slices in (("a", 3), ("b", 1), ("c", 2)):
         send_request(client, tenant, slices)
@@ -125,6 +128,7 @@ def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, wor
     assert client.keys("*turns*") == client.keys("*payload*") == []
 
 
+@pytest.mark.quick
 def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> None:
     blocks = [BlockRef("a", "team", "team", 1)]
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=blocks)
@@ -134,6 +138,7 @@ def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> No
     assert (worker.cache.read, worker.outcomes) == ([], [])
 
 
+@pytest.mark.quick
 def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -149,6 +154,7 @@ def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     assert sent[0] == ["SET", "SET", "EVAL", "LPUSH", "BLPOP"]
 
 
+@pytest.mark.quick
 def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker: Worker) -> None:
     send_request(client, "team", 1)
     worker.cache.is_endless = True
@@ -159,6 +165,7 @@ def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker
     assert client.keys("phlare:reply:*") == []
 
 
+@pytest.mark.quick
 def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker: Worker) -> None:
     send_request(client, "large", 3)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("old", "team", "team", 1)])
@@ -168,6 +175,7 @@ def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker:
     assert client.llen(reply_key("earlier")) == 1
 
 
+@pytest.mark.quick
 def test_workers_without_fair_scheduling_get_a_message_for_every_slice(client: redis.Redis, worker: Worker) -> None:
     """Such a worker serves the slice that a message names, so each slice needs a message until it is served."""
     send_request(client, "large", 3)

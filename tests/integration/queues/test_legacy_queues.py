@@ -39,6 +39,7 @@ def earlier(client: redis.Redis) -> LegacyQueues:
     return LegacyQueues(client, "prod/", TTL_SECONDS, [OURS])
 
 
+@pytest.mark.quick
 def test_all_queued_messages_are_moved_in_order(client: redis.Redis, earlier: LegacyQueues) -> None:
     pushes = [message(acks_key("0a1b"), number) for number in range(250)]
     waiting = [*pushes, message(reply_key("0a1b")), task_message("ingest.maintain", [False], EARLIER)]
@@ -48,6 +49,7 @@ def test_all_queued_messages_are_moved_in_order(client: redis.Redis, earlier: Le
     assert not client.exists(EARLIER)
 
 
+@pytest.mark.quick
 def test_messages_that_name_a_ring_stay_and_do_not_block_later_messages(
     client: redis.Redis, earlier: LegacyQueues
 ) -> None:
@@ -57,6 +59,7 @@ def test_messages_that_name_a_ring_stay_and_do_not_block_later_messages(
     assert client.lrange(EARLIER, 0, -1) == foreign[::-1]
 
 
+@pytest.mark.quick
 def test_nothing_is_moved_from_a_cluster_with_the_default_name_until_its_pushes_expire(
     client: redis.Redis, earlier: LegacyQueues
 ) -> None:
@@ -71,6 +74,7 @@ def test_nothing_is_moved_from_a_cluster_with_the_default_name_until_its_pushes_
     assert LegacyQueues(client, "prod/", ttl_seconds=0).take([OURS]) == 1
 
 
+@pytest.mark.quick
 def test_pending_upload_timestamps_of_the_given_ingesters_move_to_the_ring_key(
     client: redis.Redis, earlier: LegacyQueues
 ) -> None:
@@ -90,6 +94,7 @@ def test_a_thread_moves_newly_arriving_messages(client: redis.Redis, earlier: Le
         earlier.close()
 
 
+@pytest.mark.quick
 def test_messages_for_a_departed_ingester_are_moved_for_rerouting(client: redis.Redis, earlier: LegacyQueues) -> None:
     ring = RingClient(client, RingConfig(name="prod"))
     for instance in ("a", "gone"):
@@ -103,6 +108,7 @@ def test_messages_for_a_departed_ingester_are_moved_for_rerouting(client: redis.
     assert (client.llen("ingester.gone"), client.llen("prod/ingester.gone")) == (0, 1)
 
 
+@pytest.mark.quick
 def test_an_ingester_is_reached_on_the_queue_that_it_announces(client: redis.Redis) -> None:
     ring = RingClient(client, RingConfig(name="prod"))
     for instance, queue in (("older", "ingester.older"), ("newer", "prod/ingester.newer")):
@@ -115,6 +121,7 @@ def test_an_ingester_is_reached_on_the_queue_that_it_announces(client: redis.Red
     assert (client.llen("ingester.older.read"), client.llen("prod/ingester.newer.read")) == (1, 1)
 
 
+@pytest.mark.quick
 def test_key_names_of_the_default_ring_are_unchanged() -> None:
     assert (write_queue("a"), UNUPLOADED_KEY) == (EARLIER, "phlare:unuploaded")
     assert payload_key("x") == "phlare:payload:x"

@@ -17,6 +17,7 @@ def line(server: Server) -> PinnedConnection:
     return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
 
 
+@pytest.mark.quick
 def test_each_command_gets_its_reply_even_if_other_commands_fail(line: PinnedConnection) -> None:
     stored, rejected, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
@@ -26,12 +27,14 @@ def test_each_command_gets_its_reply_even_if_other_commands_fail(line: PinnedCon
     assert line.ask(("GET", "key")) == [b"\x00\xff"]
 
 
+@pytest.mark.quick
 def test_a_connection_closed_by_the_server_is_reopened(line: PinnedConnection, client: redis.Redis) -> None:
     line.ask(("SET", "key", "here"))
     client.execute_command("CLIENT", "KILL", "TYPE", "normal")
     assert line.ask(("GET", "key")) == [b"here"]
 
 
+@pytest.mark.quick
 def test_a_missing_server_raises_an_error_and_the_connection_recovers(line: PinnedConnection, server: Server) -> None:
     line.ask(("PING",))
     server.kill()

@@ -62,6 +62,7 @@ def test_another_query_is_not_cancelled(client: redis.Redis) -> None:
     assert watch()
 
 
+@pytest.mark.quick
 def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(query_progress, "UPDATE_SECONDS", 0)
     progress = QueryProgress(client)

@@ -90,6 +90,7 @@ def test_a_query_stops_waiting_for_an_ingester_that_has_shut_down(server: Server
     assert (replies["a"].rows, replies["b"], replies["c"]) == (ord("a"), "has shut down", "has shut down")
 
 
+@pytest.mark.quick
 def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     server: Server, client: redis.Redis
 ) -> None:
@@ -100,11 +101,13 @@ def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     assert client.keys("phlare:*") == [], "nothing is left of the requests"
 
 
+@pytest.mark.quick
 def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:
     with responding(server, {"a": RESPONDS, "b": BREAKS, "c": RESPONDS}):
         assert read(client) == {"a": ord("a"), "b": "it broke", "c": ord("c")}
 
 
+@pytest.mark.quick
 def test_an_unresponsive_source_is_replaced_after_the_delay_and_reported(server: Server, client: redis.Redis) -> None:
     with responding(server, {"a": HANGS, "b": RESPONDS, "c": RESPONDS}):
         found = read(client, hedge_seconds=0.2)
@@ -125,6 +128,7 @@ def test_without_redis_no_source_can_be_queried(server: Server, client: redis.Re
         read(client)
 
 
+@pytest.mark.quick
 def test_the_oldest_unuploaded_data_is_taken_over_all_ring_members(client: redis.Redis) -> None:
     clock = itertools.count(step=TTL_SECONDS)
     unuploaded = PendingUploads(client, lambda: next(clock))

@@ -56,6 +56,7 @@ def carry_out_one(client: redis.Redis) -> None:
     receivers.carry_out_test(*arguments)
 
 
+@pytest.mark.quick
 def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Script, client: redis.Redis) -> None:
     assert receivers.listed() is None
     receivers.announce()
@@ -85,6 +86,7 @@ def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Scri
     assert recovered.told_ms > 0
 
 
+@pytest.mark.quick
 def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script, client: redis.Redis) -> None:
     other = NotificationSubject("team-a", "Busy")
     chat.answers = [ScriptedResponse(status, "so") for status in (400, 200, 400, 200, 200)]
@@ -101,6 +103,7 @@ def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script,
 
 
 @pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
+@pytest.mark.quick
 def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     chat: Script, client: redis.Redis, name: str
 ) -> None:
@@ -123,6 +126,7 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     assert client.keys("*:test") == []
 
 
+@pytest.mark.quick
 def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Redis, monkeypatch) -> None:  # type: ignore[no-untyped-def]
     monkeypatch.setattr("ingest.adapters.alerting.receiver_records._TEST_SECONDS", 0.1)
     receivers.announce()
@@ -132,6 +136,7 @@ def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Re
     assert chat.requests == []
 
 
+@pytest.mark.quick
 def test_no_message_is_sent_until_retry_after_has_passed(chat: Script, client: redis.Redis) -> None:
     chat.answers = [ScriptedResponse(429, "", (("Retry-After", "600"),)), ScriptedResponse(200)]
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
@@ -143,6 +148,7 @@ def test_no_message_is_sent_until_retry_after_has_passed(chat: Script, client: r
     wait_for(lambda: not receivers.get_sender().deliver(endpoint, TAXES, {}).problem, 20, "the pause ends")
 
 
+@pytest.mark.quick
 def test_a_body_that_is_too_large_is_resent_with_one_alert(chat: Script) -> None:
     chat.answers = [ScriptedResponse(413), ScriptedResponse(200)]
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
@@ -151,6 +157,7 @@ def test_a_body_that_is_too_large_is_resent_with_one_alert(chat: Script) -> None
     assert [json.loads(body)["truncatedAlerts"] for _, _, body in chat.requests] == [0, 2]
 
 
+@pytest.mark.quick
 def test_a_long_report_is_shortened_and_ends_with_its_link(chat: Script) -> None:
     (endpoint,) = receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK)
     receivers.get_sender().announce(endpoint, TAXES, {"text": "a line\n" * 1000}, "https://profiles.example")
@@ -159,6 +166,7 @@ def test_a_long_report_is_shortened_and_ends_with_its_link(chat: Script) -> None
     assert text.endswith("a line\nShortened. See https://profiles.example")
 
 
+@pytest.mark.quick
 def test_forbidden_networks_apply_only_to_added_receivers(chat: Script, settings) -> None:  # type: ignore[no-untyped-def]
     chat.answers = [ScriptedResponse(200)]
     settings.INGEST = replace(current.INGEST, receiver_forbidden_networks=parse_blocklist(["127.0.0.0/8"]))

@@ -50,6 +50,7 @@ def fill_to(client: redis.Redis, memory: RedisMemory, share: float) -> None:
     memory.poll()
 
 
+@pytest.mark.quick
 def test_a_hint_is_an_ordinary_message_and_its_payload_is_stored_once(
     client: redis.Redis, publisher: RedisPublisher
 ) -> None:
@@ -78,6 +79,7 @@ def test_a_payload_is_deleted_once_its_ack_is_read(
         reader.close()
 
 
+@pytest.mark.quick
 def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -90,6 +92,7 @@ def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     assert depths(client)["c"] == 1
 
 
+@pytest.mark.quick
 def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     client: redis.Redis,
     memory: RedisMemory,
@@ -110,6 +113,7 @@ def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     assert depths(client)["a"] == 2
 
 
+@pytest.mark.quick
 def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -118,6 +122,7 @@ def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
     assert not client.exists(payload_key("batch0.0"))
 
 
+@pytest.mark.quick
 def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: RedisMemory) -> None:
     fill_to(client, memory, PUSHES_BELOW - 0.05)
     assert memory.rejection() is None
@@ -127,6 +132,7 @@ def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: Re
     assert rejected.reason is Reason.REDIS_FULL
 
 
+@pytest.mark.quick
 def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -139,6 +145,7 @@ def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     assert memory.rejection() is None
 
 
+@pytest.mark.quick
 def test_an_eviction_policy_that_would_drop_pushes_is_logged_once(client: redis.Redis, memory: RedisMemory) -> None:
     with capture_logs() as lines:
         memory.poll()
@@ -178,5 +185,6 @@ def test_memory_is_polled_in_the_background(client: redis.Redis, memory: RedisMe
     ],
     ids=["its own bound", "no bound", "a server that does not say"],
 )
+@pytest.mark.quick
 def test_a_server_without_maxmemory_uses_the_configured_limit(info: dict[str, int], share: float) -> None:
     assert share_of(info, 200) == share

@@ -17,6 +17,7 @@ NOW_MS = 1_800_000_000_000
 RELEASE = Release("shop", "1.5", NOW_MS - WARM_UP_MS, "1.4")
 
 
+@pytest.mark.quick
 def test_one_worker_sends_and_a_restart_of_redis_repeats_nothing(client: redis.Redis) -> None:
     first, later = OrmReleaseOutbox(client, lambda: NOW_MS), OrmReleaseOutbox(client, lambda: NOW_MS + LEASE_MS)
     assert [worker.try_lease("a", RELEASE) for worker in (first, first, later)] == [True, False, True]
@@ -31,6 +32,7 @@ def test_one_worker_sends_and_a_restart_of_redis_repeats_nothing(client: redis.R
     )
 
 
+@pytest.mark.quick
 def test_an_upgrade_repeats_nothing(client: redis.Redis) -> None:
     outbox, young = OrmReleaseOutbox(client, lambda: NOW_MS), Release("shop", "1.6", NOW_MS - 1, "1.5")
     ReleaseDelivery.objects.create(key=UPGRADE_KEY, sent_ms=NOW_MS)

@@ -28,6 +28,7 @@ def rejected(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tupl
     return result.refused
 
 
+@pytest.mark.quick
 def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis) -> None:
     drawn = random.Random(1)
     shared = RedisLimits(client, LONG_SECONDS)
@@ -48,6 +49,7 @@ def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis)
         assert shared.active_series("team-a", limit) == len(known)
 
 
+@pytest.mark.quick
 def test_tenants_are_counted_separately(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     rejected(shared, [group(1), group(2)], 5)
@@ -83,6 +85,7 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
     eventually(lambda: shared.active_series("team-a", 5) == 0, "all are silent")
 
 
+@pytest.mark.quick
 def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -93,6 +96,7 @@ def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     assert rejected(shared, groups[35:], 80) == tuple(range(5, 15))
 
 
+@pytest.mark.quick
 def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     rejected(shared, [group(0)], 100_000)
@@ -107,6 +111,7 @@ def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) ->
     assert all(client.pttl(key) > 0 for key in client.keys("phlare:series:*"))
 
 
+@pytest.mark.quick
 def test_the_series_limit_can_be_raised_and_lowered_within_a_window(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     assert rejected(shared, [group(number) for number in range(10)], 4) == tuple(range(4, 10))

@@ -47,6 +47,7 @@ def scene() -> Iterator[Scene]:
             one.kill()  # or each reader would wait for the end of its blocking read
 
 
+@pytest.mark.quick
 def test_an_unavailable_ingester_fills_only_its_own_redis(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()
@@ -60,6 +61,7 @@ def test_an_unavailable_ingester_fills_only_its_own_redis(scene: Scene) -> None:
     eventually(lambda: scene.payloads("x") == batcher.hinted_batches == 0, "they are dropped once it has them")
 
 
+@pytest.mark.quick
 def test_an_unknown_redis_falls_back_to_the_main_redis(scene: Scene) -> None:
     scene.lanes.read("c")
     push(scene.lanes.batcher(), ReplicaSet(("c",), 0, absent=("d",)))
@@ -67,6 +69,7 @@ def test_an_unknown_redis_falls_back_to_the_main_redis(scene: Scene) -> None:
     assert scene.lanes.redises.fault("new").trouble is RedisFaultKind.UNKNOWN
 
 
+@pytest.mark.quick
 def test_a_hung_redis_delays_no_push_and_later_gets_a_bounded_backlog(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher(max_waiting_bytes=1000)
@@ -92,6 +95,7 @@ def test_a_lost_redis_is_reported_and_used_again_when_it_returns(scene: Scene) -
     assert redises.fault("x") is None
 
 
+@pytest.mark.quick
 def test_a_nearly_full_redis_gets_no_more_messages(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()

@@ -48,6 +48,7 @@ def client() -> Iterator[redis.Redis]:
         server.kill()
 
 
+@pytest.mark.quick
 def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
     counted = Counted()
     with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
@@ -57,6 +58,7 @@ def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
     assert not client.exists(RETENTION_KEY)
 
 
+@pytest.mark.quick
 def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
     counted = Counted()
     assert client.lock(RETENTION_KEY, timeout=retention.LOCK_SECONDS, blocking=False).acquire()

@@ -45,6 +45,7 @@ def bucket(request: pytest.FixtureRequest, tmp_path: Path) -> Bucket:
     return StorageBucket(S3Blocks(**server.options()))
 
 
+@pytest.mark.quick
 def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path) -> None:
     local = tmp_path / "local"
     local.write_bytes(b"from a file" * 100_000)
@@ -64,11 +65,13 @@ def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path
     assert local.exists(), "a put copies, it does not move"
 
 
+@pytest.mark.quick
 def test_a_byte_range_is_read(bucket: Bucket) -> None:
     bucket.put("t/k", b"0123456789")
     assert (bucket.read("t/k", 0, 1), bucket.read("t/k", 3, 4), bucket.read("t/k", 9, 1)) == (b"0", b"3456", b"9")
 
 
+@pytest.mark.quick
 def test_put_is_idempotent(bucket: Bucket) -> None:
     for _ in range(2):
         bucket.put("t/k", b"same")
@@ -79,6 +82,7 @@ def test_put_is_idempotent(bucket: Bucket) -> None:
 @pytest.mark.parametrize(
     "key", [pytest.param("absent", id="nothing"), pytest.param("t", id="a folder"), pytest.param("t/1", id="a deeper")]
 )
+@pytest.mark.quick
 def test_a_missing_object_is_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
     bucket.put("t/1/a", b"x")
     assert not bucket.exists(key)
@@ -94,6 +98,7 @@ def test_a_missing_object_is_not_found(bucket: Bucket, key: str, tmp_path: Path)
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.quick
 def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
     bucket.put("t/1/a", b"x")
     bucket.put("t/2/a", b"x")
@@ -105,6 +110,7 @@ def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
     assert bucket.get("t/1/a") == b"again"
 
 
+@pytest.mark.quick
 def test_keys_are_listed_in_order_below_any_prefix(bucket: Bucket) -> None:
     keys = ["a-b/1/x", "a/1/x", "a/1/y", "a/10/x", "a/2/x", "b/1/x", "top"]
     for key in reversed(keys):
@@ -114,6 +120,7 @@ def test_keys_are_listed_in_order_below_any_prefix(bucket: Bucket) -> None:
         assert list(bucket.list(prefix)) == sorted(key for key in keys if key.startswith(prefix)), prefix
 
 
+@pytest.mark.quick
 def test_listing_follows_pagination(s3: S3Server) -> None:
     bucket = StorageBucket(S3Blocks(**s3.options("pages")))
     client = s3.client
@@ -123,6 +130,7 @@ def test_listing_follows_pagination(s3: S3Server) -> None:
     assert len(list(bucket.list("t/"))) == PAGE_KEYS + 1
 
 
+@pytest.mark.quick
 def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path: Path) -> None:
     calls: tuple[Callable[[str], object], ...] = (
         lambda key: bucket.put(key, b"x"),
@@ -138,12 +146,14 @@ def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path
                 call(key)
 
 
+@pytest.mark.quick
 def test_a_prefix_cannot_escape_the_bucket(bucket: Bucket) -> None:
     for prefix in ("../", "a/../../", "/etc/"):
         with pytest.raises(InvalidKeyError):
             list(bucket.list(prefix))
 
 
+@pytest.mark.quick
 def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
     with pytest.raises(BucketError) as caught:
         bucket.put("t/a", tmp_path / "absent")
@@ -152,6 +162,7 @@ def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucke
     assert list(bucket.list("")) == []
 
 
+@pytest.mark.quick
 def test_a_storage_that_renames_instead_of_overwriting_is_rejected_and_leaves_no_stray_object(tmp_path: Path) -> None:
     bucket = StorageBucket(FileSystemStorage(location=tmp_path))
     bucket.put("t/a", b"first")
@@ -186,6 +197,7 @@ def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3
     assert not caught.value.transient
 
 
+@pytest.mark.quick
 def test_a_hung_server_times_out_within_seconds(s3: S3Server) -> None:
     config = S3Blocks(**s3.options()).connection.meta.client.meta.config
     assert (config.connect_timeout, config.read_timeout) == (

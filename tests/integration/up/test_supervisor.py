@@ -110,6 +110,7 @@ def ends(pid: int) -> bool:
     return True
 
 
+@pytest.mark.quick
 def test_sigterm_stops_ready_processes_stage_by_stage(drive):
     driver = drive(f"inner:0:1:{POLITE}", f"outer:1:0:{POLITE}")
     driver.wait_for_line("all ready")
@@ -119,6 +120,7 @@ def test_sigterm_stops_ready_processes_stage_by_stage(drive):
     assert [line for line in driver.lines() if line.endswith("bye")] == ["outer | bye", "inner | bye"]
 
 
+@pytest.mark.quick
 def test_a_task_runs_before_its_dependants(drive):
     driver = drive("task:0:0:echo prepared", f"server:1:0:{POLITE}")
     driver.wait_for_line("pid")
@@ -126,6 +128,7 @@ def test_a_task_runs_before_its_dependants(drive):
     assert lines.index("task   | prepared") < next(i for i, line in enumerate(lines) if "pid" in line)
 
 
+@pytest.mark.quick
 def test_a_failed_task_stops_everything_and_reports_its_status(drive):
     driver = drive("task:0:0:echo broken; exit 7", f"server:0:1:{POLITE}")
     assert driver.process.wait(WAIT_SECONDS) == 1
@@ -133,6 +136,7 @@ def test_a_failed_task_stops_everything_and_reports_its_status(drive):
     assert "task   | broken" in driver.lines()
 
 
+@pytest.mark.quick
 def test_a_killed_server_is_restarted_and_the_restart_is_logged(drive):
     driver = drive(f"server:0:0:{POLITE}")
     driver.wait_for(lambda _: driver.pids("server"), "the server starts")
@@ -150,6 +154,7 @@ def test_a_process_that_does_not_exit_in_time_is_killed(drive):
     assert any("server did not end within 2 s; killing it" in line for line in driver.lines())
 
 
+@pytest.mark.quick
 def test_the_second_ctrl_c_kills_at_once(drive):
     driver = drive(f"first:0:0:{STUBBORN}", f"second:0:9:{STUBBORN}")
     driver.wait_for(lambda _: driver.pids("first") and driver.pids("second"), "the server starts")
@@ -171,6 +176,7 @@ def test_killing_the_supervisor_kills_its_processes(drive):
     assert ends(driver.pids("stubborn")[0])
 
 
+@pytest.mark.quick
 def test_children_of_a_dead_server_are_killed(drive):
     driver = drive(f"server:0:0:({STUBBORN}) & echo parent $$; wait")
     driver.wait_for(lambda _: driver.pids("server"), "the server starts")
@@ -180,6 +186,7 @@ def test_children_of_a_dead_server_are_killed(drive):
     assert ends(child)
 
 
+@pytest.mark.quick
 def test_the_last_output_of_a_server_is_not_lost(drive):
     driver = drive("server:0:0:echo one; printf two; exit 1")
     driver.wait_for_line("starting it again")

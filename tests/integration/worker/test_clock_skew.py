@@ -96,6 +96,7 @@ def test_every_periodic_task_runs_and_the_skew_is_logged(
     assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in reported
 
 
+@pytest.mark.quick
 def test_a_run_from_before_the_clock_was_set_back_is_not_reported_as_recent(server: Server) -> None:
     client = server.client()
     client.set(TICK_KEY, 1, ex=TICK_TTL_SECONDS + 86_400)

@@ -129,6 +129,7 @@ def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, clie
     assert "ingester_ordered" not in [event["event"] for event in worker.events() if event.get("order") == "shutdown"]
 
 
+@pytest.mark.quick
 def test_a_flush_can_be_waited_for(machine: Machine, client: redis.Redis) -> None:
     machine.start_and_join()
     ingesters = RedisIngesters(client)

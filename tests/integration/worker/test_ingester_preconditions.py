@@ -42,6 +42,7 @@ def test_a_second_ingester_on_the_same_data_is_rejected_until_the_first_is_kille
     wait_for(third.serves, 120, "an ingester serves after the kill")
 
 
+@pytest.mark.quick
 def test_an_ingester_stops_at_a_record_of_a_later_release(machine: Machine) -> None:
     wal = machine.folder / "data" / "ingesters" / "ingester-0" / "wal"
     writer = WalWriter(wal, 1 << 20)
