@@ -83,7 +83,8 @@ return {now_ms, entry}
 
 
 #: KEYS: ring, history. ARGV: id, heartbeat age in milliseconds that counts as unhealthy, change as JSON, history bound,
-#: channel. Only the first process to notice that heartbeats stopped or resumed records it.
+#: channel, whether the change is a silence. Only the first process to notice that heartbeats stopped or resumed records
+#: it. Its view may be so old that the opposite has happened since.
 _NOTE = (
     _CLOCK
     + """
@@ -91,7 +92,7 @@ local mark = 'silent:' .. ARGV[1]
 local beat, noted = unpack(redis.call('HMGET', KEYS[1], 'heartbeat:' .. ARGV[1], mark))
 if not beat then return 0 end
 local is_silent = tonumber(now_ms) - tonumber(beat) > tonumber(ARGV[2])
-if is_silent == (noted ~= false) then return 0 end
+if is_silent == (noted ~= false) or is_silent ~= (ARGV[6] == '1') then return 0 end
 if is_silent then redis.call('HSET', KEYS[1], mark, beat) else redis.call('HDEL', KEYS[1], mark) end
 local revision = redis.call('HINCRBY', KEYS[1], 'revision', 1)
 redis.call('LPUSH', KEYS[2], now_ms .. ' ' .. ARGV[3])
@@ -323,6 +324,7 @@ class RedisRingStore:
     def _note(self, instance: Instance, silence_ms: int, before: str, after: str, reason: str) -> bool:
         line = _history_line(instance.id, before, after, reason)
         arguments: list[str | int] = [instance.id, silence_ms, line, HISTORY_ENTRIES, self.channel]
+        arguments.append(int(after == UNHEALTHY))
         return bool(self._note_script(keys=[self.key, self.history_key], args=arguments))
 
     def publish(self, entry: Instance, expected: Instance | None, reason: str, revision: int | None = None) -> bool:

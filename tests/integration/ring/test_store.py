@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from dataclasses import replace
+from random import Random
 
 import pytest
 import redis
@@ -259,3 +260,22 @@ def test_an_entry_without_a_known_state_or_with_impossible_tokens_is_damaged(tex
 def test_fields_of_a_newer_version_are_ignored() -> None:
     text = encode_entry(entry("a")).replace('{"addr"', '{"colour":"red","addr"')
     assert decode_entry("a", text, 0) == entry("a")
+
+
+@pytest.mark.quick
+def test_the_history_records_only_what_happened_whatever_observers_believe(store: RedisRingStore) -> None:
+    """An observer with an outdated view may report a silence after the return, and a return during the next silence."""
+    instance, random = entry("a"), Random(1)
+    assert store.publish(instance, None, "started")
+    is_recorded_silent = False
+    for _ in range(60):
+        is_silent, reports_silence = random.random() < 0.5, random.random() < 0.5
+        silence_ms = -1 if is_silent else 3_600_000
+
+        is_new = (
+            store.note_silence(instance, silence_ms) if reports_silence else store.note_return(instance, silence_ms, 0)
+        )
+
+        assert is_new == (reports_silence == is_silent != is_recorded_silent)
+        is_recorded_silent ^= is_new
+        assert (store.history()[0].after == "UNHEALTHY") == ("a" in store.load().silent) == is_recorded_silent
