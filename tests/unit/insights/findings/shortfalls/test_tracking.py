@@ -208,7 +208,7 @@ def test_the_routes_that_get_a_destinations_errors_are_named(routes: int, note: 
 
     [text] = texts(fleet)
 
-    assert text.endswith(f" That affects {note}")
+    assert text.endswith(f" The errors occur in {note}")
 
 
 def test_one_task_that_is_dropped_is_found_among_many_that_run() -> None:
