@@ -48,6 +48,7 @@ def outcome(*command: str) -> tuple[int, str, list[str]]:
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.quick
 def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: str) -> None:
     command = (sys.executable, "behaviour.py", name)
     status, output = PROGRAMS[name]

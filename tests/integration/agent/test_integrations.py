@@ -129,6 +129,7 @@ CALLS_AND_FAILURES = {
 
 
 @pytest.mark.parametrize("program", CALLS_AND_FAILURES)
+@pytest.mark.quick
 def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -> None:
     calls, failures = CALLS_AND_FAILURES[program]
 

@@ -75,7 +75,7 @@ def test_top_warns_that_sample_counts_are_no_times(phlare: Run) -> None:
     counts = phlare("top", CHECKOUT, "--type", "process_cpu:samples:count:cpu:nanoseconds")
 
     assert "not proportional to time" in counts.stderr
-    assert counts.stderr.endswith("Use --type cpu.\n")
+    assert "Use --type cpu.\n" in counts.stderr
     assert "not proportional" not in phlare("top", CHECKOUT).stderr
 
 

@@ -200,6 +200,7 @@ def test_a_second_up_on_the_same_data_fails_with_the_pid_of_the_first(start):
         pytest.param(("--bind", "192.0.2.1"), "Cannot listen on 192.0.2.1", id="an address of another machine"),
     ],
 )
+@pytest.mark.quick
 def test_an_invalid_configuration_fails_with_a_message(start, options, words):
     up = start(*options)
     assert up.process.wait(START_SECONDS) == 1
