@@ -13,7 +13,6 @@ from __future__ import annotations
 import gc
 import os
 import signal
-import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,12 +23,6 @@ from hypothesis import HealthCheck, settings
 from tests.ci.stages import BY_NAME, ROOT, Stage, stage_of
 
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
-#: A test that takes less belongs in ``make test``.
-QUICK_SECONDS = 0.5
-#: Tests with these markers need other programs, or the whole machine.
-NEVER_QUICK = ("external", "browser", "collector", "alone")
-#: The longest set-up of each fixture. A test that shares a server is not quick, although it need not start it.
-_fixture_seconds: dict[str, float] = {}
 #: Folders whose files all share one cluster.
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
 #: Cluster fixtures that files in any folder may share.
@@ -77,6 +70,11 @@ def cases_dir(corpus_dir: Path) -> Path:
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--stage", choices=list(BY_NAME), help="run only the tests of this stage of CI")
     parser.addoption("--check-slow", action="store_true", help="fail quick tests that make test leaves out")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("check_slow"):  # the hooks of this file are not called for session fixtures
+        config.pluginmanager.import_plugin("tests.ci.slow_check")
 
 
 def _stage(config: pytest.Config) -> Stage | None:
@@ -162,33 +160,12 @@ def _has(item: pytest.Item, marker: str) -> bool:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_fixture_setup(fixturedef: pytest.FixtureDef[object]) -> Iterator[None]:
-    name, started = fixturedef.argname, time.monotonic()
-    value = yield
-    _fixture_seconds[name] = max(_fixture_seconds.get(name, 0), time.monotonic() - started)
-    return value
-
-
-def _is_misplaced(item: pytest.Item, call_seconds: float) -> bool:
-    """Return whether a test belongs in ``make test``, which leaves it out."""
-    if is_selected(item, BY_NAME["unit"]) or any(_has(item, marker) for marker in NEVER_QUICK):
-        return False
-    # The database of Django's tests exists in `make test` anyway.
-    fixtures = (name for name in item.fixturenames if "django" not in name)  # type: ignore[attr-defined]
-    return call_seconds + sum(_fixture_seconds.get(name, 0) for name in fixtures) < QUICK_SECONDS
-
-
-@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
-    """Turn a skip into a failure where nothing may be skipped, and on request a quick test outside ``make test``."""
+    """Turn a skip into a failure where nothing may be skipped."""
     report = yield
     if NO_SKIPS and report.skipped and not hasattr(report, "wasxfail") and not _lacks_corpus(report):
         report.outcome = "failed"
         report.longrepr = f"skipped, and NO_SKIPS forbids it: {report.longrepr}"
-    is_checked = report.when == "call" and report.passed and item.config.getoption("check_slow")
-    if is_checked and _is_misplaced(item, report.duration):
-        report.outcome = "failed"
-        report.longrepr = f"took {report.duration:.2f} s: remove its marker slow, or mark it quick"
     return report
 
 
