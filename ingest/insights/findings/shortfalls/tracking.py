@@ -44,7 +44,7 @@ from ingest.insights.findings.thresholds import MIN_BAD_CALLS
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_MINUTE
 
-#: With more handlers in one shortfall, that of the whole service stands for them. A message names no more either.
+#: With more handlers in one shortfall, that of the whole service stands for them. Also limits the named callers.
 _MAX_HANDLERS: Final = 3
 #: Per check, because each takes several queries. The other falls wait for the next one.
 _MAX_PRECEDENTS: Final = 5

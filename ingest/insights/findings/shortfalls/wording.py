@@ -116,7 +116,8 @@ def _of_server(shortfall: Shortfall) -> Note:
     former, more = shortfall.work.former_server, shortfall.unnamed_callers
     sentences = {"The calls went to {} before.": former.title} if former else {}
     if shortfall.callers:
-        sentences[f"The errors occur in {{}}{f' and {more} more' if more else ''}."] = ", ".join(shortfall.callers)
+        ending = f" and {more} more." if more else "."
+        sentences["The errors occur in {}" + ending] = ", ".join(shortfall.callers)
     return _note(" ".join(sentences), *sentences.values()) if sentences else ()
 
 
