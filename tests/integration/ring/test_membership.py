@@ -340,10 +340,10 @@ def test_an_invalid_configuration_is_rejected(server: Server, cluster: Cluster) 
 def test_heartbeats_do_not_make_readers_rebuild_the_topology(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a", "b")
-    reader.wait_for(lambda: len(reader.snapshot) == 2 and len(reader.snapshot.topology.tokens) == 32, 5)
-    first, topology = reader.snapshot, reader.snapshot.topology
+    reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 2, 5)
+    first = reader.snapshot
     reader.wait_for(lambda: reader.snapshot is not first, 5)
-    assert reader.snapshot.topology is topology
+    assert reader.snapshot.topology is first.topology
 
 
 def test_time_comes_from_the_store(cluster: Cluster) -> None:
