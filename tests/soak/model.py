@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import random
 import shutil
-import signal
 import sys
 import tempfile
 import time
@@ -19,7 +17,7 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlencode
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, suspend, wait_for
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.reference import Query
 from tests.support.model.scenario import EPISODE_MS, Scenario
@@ -67,8 +65,7 @@ class RealDeployment:
         self._admin(f"ring/instances/{ingester}/flush", {"wait": "true"})
 
     def stop(self, ingester: str) -> None:
-        for pid in self._cluster.pids(ingester):
-            os.kill(pid, signal.SIGSTOP)
+        suspend(self._cluster.data_dir, *self._cluster.pids(ingester))
 
     def restart(self, ingester: str, *, loses_writes: bool, loses_disk: bool) -> None:
         """Redis keeps the pushes that an ingester missed until they expire."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.cluster import Cluster, suspend
 from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
@@ -29,16 +29,17 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def test_pushes_survive_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> None:
-    def send(number: signal.Signals) -> None:
-        for role in ZONE_A:
-            for pid in cluster.pids(role):
-                os.kill(pid, number)
+    pids = [pid for role in ZONE_A for pid in cluster.pids(role)]
+
+    def resume() -> None:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
 
     outcome = run_fault(
         cluster,
         "a zone hangs",
-        inject=lambda: send(signal.SIGSTOP),
-        heal=lambda: send(signal.SIGCONT),
+        inject=lambda: suspend(cluster.data_dir, *pids),
+        heal=resume,
         lasting_seconds=fault_seconds(12, 90),
         ingesters=INGESTERS,
     )

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from ingest.ingester.replica_files import ReplicaFiles
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster, suspend, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
 
@@ -66,7 +66,7 @@ class Scenario:
 
     def replace_disk(self, name: str, backup: Path | None = None) -> None:
         [pid] = self.cluster.pids(name)
-        os.kill(pid, signal.SIGSTOP)
+        suspend(self.cluster.data_dir, pid)
         shutil.rmtree(self.directory(name))
         if backup is not None:
             shutil.copytree(backup, self.directory(name))

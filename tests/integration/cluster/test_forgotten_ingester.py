@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -50,11 +48,10 @@ def test_a_forgotten_ingester_registers_again_and_nothing_is_lost_or_duplicated(
     (pid,) = cluster.processes()[GHOST]
     with Pushers(cluster, book, "halted", pushers=4) as pushers:
         pushers.wait_for_more(30, 60)
-        os.kill(pid, signal.SIGSTOP)
-        wait_for(lambda: row(cluster) is None, 120, "the ingester is forgotten")
-        pushers.wait_for_more(30, 60)
-        forgotten = changes(cluster)[0]
-        os.kill(pid, signal.SIGCONT)
+        with cluster.halted(pid):
+            wait_for(lambda: row(cluster) is None, 120, "the ingester is forgotten")
+            pushers.wait_for_more(30, 60)
+            forgotten = changes(cluster)[0]
         wait_for(lambda: row(cluster) is not None, 60, "the ingester registers again")
         pushers.wait_for_more(30, 60)
     after = row(cluster)

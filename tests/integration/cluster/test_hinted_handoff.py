@@ -5,13 +5,10 @@ messages are deduplicated.
 from __future__ import annotations
 
 import json
-import os
 import random
-import signal
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 import redis
@@ -80,16 +77,6 @@ def outages(cluster: Cluster, ingester: str) -> list[str]:
     ]
 
 
-@contextmanager
-def stopped(pid: int) -> Iterator[None]:
-    """Suspend a process for the duration of the block, like a hung host."""
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
-
-
 def assert_each_once(cluster: Cluster, service: str, count: int) -> None:
     now_ms = time.time_ns() // 1_000_000
     marks, complete = counted_marks(cluster, service, now_ms - 600_000, now_ms)
@@ -100,7 +87,7 @@ def assert_each_once(cluster: Cluster, service: str, count: int) -> None:
 def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "hung", range(10))
     (pid,) = cluster.processes()["ingester-1"]
-    with stopped(pid):
+    with cluster.halted(pid):
         wait_until_unhealthy(cluster, "ingester-1")
         assert shown_health(cluster) == ("down", 2)
         pushed |= push_numbered(cluster, "hung", range(10, 60))
@@ -124,7 +111,7 @@ def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, cl
 def test_a_killed_ingester_processes_its_queue_after_a_restart(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "killed", range(10))
     wait_until_drained(client, *INGESTERS)
-    with stopped(cluster.supervisor_pid):
+    with cluster.halted(cluster.supervisor_pid):
         cluster.kill("ingester-2")
         wait_until_unhealthy(cluster, "ingester-2")
         pushed |= push_numbered(cluster, "killed", range(10, 60))
@@ -142,7 +129,7 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated
     before = push_numbered(cluster, "late", range(10))
     wait_until_drained(client, *INGESTERS)
     (pid,) = cluster.processes()["ingester-0"]
-    with stopped(pid):
+    with cluster.halted(pid):
         wait_until_unhealthy(cluster, "ingester-0")
         missed = push_numbered(cluster, "late", range(10, 40))
         # The window is ten minutes, and only the payloads' expiry marks its end.
@@ -173,7 +160,7 @@ def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, cl
     (pid,) = cluster.processes()["ingester-1"]
     push_numbered(cluster, "earlier", [0])
     wait_for(lambda: all(open_heads(cluster).values()), 60, "every ingester has a head")
-    with stopped(pid):
+    with cluster.halted(pid):
         # An ingester recognises repeats only within a head, so this upload must not come later.
         uploaded = {"ingester-0": 0, "ingester-2": 0}
         wait_for(lambda: open_heads(cluster).items() >= uploaded.items(), 60, "the others upload their heads")

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import signal
 import time
 import uuid
 from collections.abc import Iterator
@@ -111,16 +109,13 @@ def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, 
 def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster: Cluster, client: redis.Redis) -> None:
     """Taking a message must need no Redis memory, or a full Redis could never be drained."""
     (slow,) = cluster.processes()["ingester-1"]
-    os.kill(slow, signal.SIGSTOP)
-    try:
+    with cluster.halted(slow):
         marks = {f"mark-{number}": 1 for number in range(5)}
         for mark in marks:
             assert push(cluster, marked_profile(mark), {"service_name": "waiting"}) == 200
         assert client.llen(write_queue("ingester-1")) > 0
         enough = client.config_get("maxmemory")["maxmemory"]
         client.config_set("maxmemory", 1)
-    finally:
-        os.kill(slow, signal.SIGCONT)
     try:
         wait_for(lambda: client.llen(write_queue("ingester-1")) == 0, 90, "the slow ingester drains its queue")
         wait_for(lambda: '"acks_not_sent"' in cluster.log(), 90, "the ingester's acks do not fit into Redis")

@@ -16,7 +16,7 @@ import redis
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import TICK_KEY, payload_key, read_queue, write_queue
 from ingest.profiles.record.record import encode_record
-from tests.support.cluster.cluster import Cluster, is_running, wait_for
+from tests.support.cluster.cluster import Cluster, is_running, suspend, wait_for
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.marked_profiles import counted_marks
@@ -45,9 +45,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         workers, _ = made.pids("worker"), made.pids("beat")
         with client_of(made) as probe:
             wait_for(lambda: probe.exists(TICK_KEY), 60, "the worker runs its periodic tasks")
-        os.kill(made.supervisor_pid, signal.SIGSTOP)
-        for pid in workers:
-            os.kill(pid, signal.SIGSTOP)
+        suspend(made.data_dir, made.supervisor_pid, *workers)
         (killed,) = map(psutil.Process, made.processes()[GONE])
         made.kill(GONE)
         # Until Redis sees the connection close, it would deliver one more message to the dead ingester.

@@ -15,6 +15,7 @@ import redis
 from ingest.adapters.read_path.redis_sources import READ_TASK
 from ingest.adapters.redis.keys import read_queue, write_queue
 from tests.integration.ring.conftest import Server, server
+from tests.support.cluster.cluster import suspend
 from tests.support.cluster.ingester_reads import held_by
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
@@ -50,7 +51,7 @@ class Trial:
         self.cluster.start(SUBJECT, PHLARE_RING_FINAL_SLEEP_SECONDS=HOUR)  # stands for a long upload
 
     def pause(self) -> None:
-        self.cluster.running[SUBJECT].send_signal(signal.SIGSTOP)
+        suspend(self.cluster.folder, self.cluster.running[SUBJECT].pid)
 
     def resume(self) -> None:
         self.cluster.running[SUBJECT].send_signal(signal.SIGCONT)

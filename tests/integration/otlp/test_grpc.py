@@ -7,7 +7,6 @@ import os
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import grpc
@@ -85,17 +84,6 @@ def test_a_client_at_the_http_port_is_pointed_to_the_grpc_port(two_processes: Cl
     assert f"gRPC is served on port {two_processes.grpc_port}" in failed.value.details()
 
 
-@contextmanager
-def frozen(pids: list[int]) -> Iterator[None]:
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
-
-
 def test_an_in_flight_call_completes_when_its_process_is_stopped(two_processes: Cluster) -> None:
     """Without ingesters a push waits for its deadline; meanwhile the web processes are asked to stop."""
     processes = two_processes.processes()
@@ -103,7 +91,7 @@ def test_an_in_flight_call_completes_when_its_process_is_stopped(two_processes: 
     web = set(processes["web"])
     with (
         grpc.insecure_channel(f"127.0.0.1:{two_processes.grpc_port}") as channel,
-        frozen(ingesters),
+        two_processes.halted(*ingesters),
     ):
         started = time.monotonic()
         under_way = channel.unary_unary(PUSH).future(push_of("stopped", 1), timeout=60)

@@ -12,12 +12,13 @@ import os
 import re
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -223,11 +224,10 @@ class Cluster:
             _kill(pid)
 
     @contextmanager
-    def halted(self, *roles: str) -> Iterator[None]:
-        """Suspend all processes of these roles for the duration of the block."""
-        pids = [pid for role in roles for pid in self.pids(role)]
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
+    def halted(self, *processes: str | int) -> Iterator[None]:
+        """Suspend processes, given by role or id, for the duration of the block."""
+        pids = [pid for one in processes for pid in (self.pids(one) if isinstance(one, str) else [one])]
+        suspend(self.data_dir, *pids)
         try:
             yield
         finally:
@@ -277,6 +277,28 @@ class Cluster:
             return psutil.Process(self._supervisor.pid).children(recursive=True)
         except psutil.NoSuchProcess:
             return []
+
+
+def suspend(data_dir: Path, *pids: int) -> None:
+    """Suspend processes while none of them is writing to the SQLite database in ``data_dir``.
+
+    A process that is suspended with the write lock blocks all other writers, which is not the fault under test.
+    """
+    with ExitStack() as held:
+        if (file := data_dir / "phlareweb.sqlite3").exists():
+            held.enter_context(closing(sqlite3.connect(file, timeout=60))).execute("BEGIN IMMEDIATE")
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        # The signal is asynchronous: until a thread has stopped, it can still take the lock.
+        wait_for(lambda: not any(map(_has_running_thread, pids)), 60, "the processes are suspended")
+
+
+def _has_running_thread(pid: int) -> bool:
+    idle = (psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE)
+    try:
+        return any(psutil.Process(thread.id).status() not in idle for thread in psutil.Process(pid).threads())
+    except psutil.NoSuchProcess:
+        return psutil.pid_exists(pid)
 
 
 def _role(process: psutil.Process) -> str:

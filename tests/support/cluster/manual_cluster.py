@@ -13,7 +13,7 @@ from typing import Any
 
 import psutil
 
-from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
+from tests.support.cluster.cluster import START_SECONDS, Cluster, suspend, wait_for
 from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.cluster.marked_samples import counted_samples
@@ -77,7 +77,7 @@ class ManualCluster:
 
     @contextmanager
     def paused(self, name: str) -> Iterator[None]:
-        self.running[name].send_signal(signal.SIGSTOP)
+        suspend(self.folder, self.running[name].pid)
         try:
             yield
         finally:
