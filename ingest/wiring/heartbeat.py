@@ -61,9 +61,9 @@ def _find_problem() -> str:
     # One of many tenants must not be able to page the operator with a receiver of its own.
     is_shared = settings.INGEST.multitenancy_enabled
     listed = receivers.listed_for(() if is_shared else (DEFAULT_TENANT,))
-    if listed is None:
+    if not listed.is_complete:
         return "No worker has reported its receivers."
-    for receiver, state in listed:
+    for receiver, state in listed.receivers:
         if state.problem or state.undelivered or (state.refused and not is_shared):
             return f"Messages to the receiver {receiver.name} fail. Repair it, and then test it on the alerts page."
     return ""

@@ -170,8 +170,8 @@ def get_links(tenants: Sequence[str]) -> Mapping[str, str]:
 def notifies_no_one(tenant: str) -> bool:
     """Return whether it is known that no working receiver gets the tenant's incidents."""
     with suppress(UnavailableError):
-        if (listed := receivers.listed_for((tenant,))) is not None:
-            return not any(receivers.gets_incidents(named) and not state.problem for named, state in listed)
+        if (listed := receivers.listed_for((tenant,))).is_complete:
+            return not any(receivers.gets_incidents(named) and not state.problem for named, state in listed.receivers)
     return False
 
 

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 import msgspec
 import structlog
@@ -42,6 +43,14 @@ OF_TENANT = ReceiverEndpoint(
 add_receiver = tenant_receivers.add
 subscribe_receiver = tenant_receivers.subscribe
 delete_receiver = tenant_receivers.delete
+
+
+@dataclass(frozen=True, slots=True)
+class ReceiverList:
+    """Receivers with their delivery states."""
+
+    receivers: Sequence[tuple[ReceiverInfo, ReceiverState]]
+    is_complete: bool  #: until a worker has announced the configured receivers, only the added ones are known
 
 
 def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
@@ -113,25 +122,22 @@ def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
     return _records().listed()
 
 
-def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
-    """Like :func:`listed`, but return only the receivers that get the alerts of `tenants`. Raises UnavailableError.
+def listed_for(tenants: Sequence[str]) -> ReceiverList:
+    """Return the receivers that get the alerts of `tenants`. Raises UnavailableError.
 
     If several of the tenants have their own Alertmanager, only one Alertmanager is listed: a failing one, if there is
     any.
     """
-    known = listed()
-    if known is None:
-        return None
+    announced = listed()
+    known = announced or ()
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
     has_alertmanagers = len(shared) < len(known)
     with suppress(UnavailableError):  # the operator's receivers are listed even while the database is down
         if added := [one.named for tenant in tenants for one in added_to(tenant)]:
             shared += _records().states(added)
-    if not has_alertmanagers:
-        return shared
-    own = [_own_state(tenant) for tenant in tenants if alertmanager.config_of(tenant)]
+    own = [_own_state(tenant) for tenant in tenants if has_alertmanagers and alertmanager.config_of(tenant)]
     own.sort(key=lambda one: (bool(one[1].problem), bool(one[1].undelivered), bool(one[1].refused)), reverse=True)
-    return [*shared, *own[:1]]
+    return ReceiverList([*shared, *own[:1]], announced is not None)
 
 
 def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:

@@ -69,8 +69,8 @@ class ReceiversResponse(serializers.Serializer):
     receivers = ReceiverResponse(many=True)
     is_known = serializers.BooleanField(
         help_text=(
-            "Whether the list of receivers is known. This is false after the server's first start, until a "
-            "worker has reported its receivers."
+            "Whether the list of receivers is complete. After the server's first start, it has only the added ones "
+            "until a worker has reported its receivers."
         )
     )
     may_test = serializers.BooleanField(help_text="Whether the caller may test the receivers.")
@@ -126,12 +126,12 @@ class ReceiversView(ApiView):
             _receiver_document(
                 named, state if _may_read_responses(request, named) else state.without_responses(), tenants
             )
-            for named, state in known or ()
+            for named, state in known.receivers
         ]
         may_test = self._may_test(request)
         may_add = may_test and settings.INGEST.added_receivers_enabled
         return json_response(
-            {"receivers": documents, "is_known": known is not None, "may_test": may_test, "may_add": may_add}
+            {"receivers": documents, "is_known": known.is_complete, "may_test": may_test, "may_add": may_add}
         )
 
     @extend_schema(

@@ -107,19 +107,16 @@ class Command(CommandWithExamples):
     def _receivers(self, name: str | None, tenant: str) -> None:
         known = listed_for((tenant,))
         if name is None:
-            for named, record in known or ():
+            for named, record in known.receivers:
                 self.stdout.write(f"{named.name} ({named.origin}): {_describe_receiver(record)}")
-            if not known:
-                why = (
-                    "no worker has reported its receivers yet"
-                    if known is None
-                    else "no receivers are configured; see docs/how-to/alerts.md"
-                )
-                self.stdout.write(why)
+            if not known.is_complete:
+                self.stdout.write("no worker has reported its receivers yet")
+            elif not known.receivers:
+                self.stdout.write("no receivers are configured; see docs/how-to/alerts.md")
             return
         receiver = find_receiver(name, tenant)
         if receiver is None:
-            raise CommandError(f"there are {', '.join(named.name for named, _ in known or ()) or 'no receivers'}")
+            raise CommandError(f"there are {', '.join(named.name for named, _ in known.receivers) or 'no receivers'}")
         result = send_test(receiver, shown_tenant(tenant), operator_name())
         if result.problem:
             raise CommandError(result.of_test(name))

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from django.core.management import call_command
 
 from ingest.adapters.alerting.receiver_records import NotificationSubject
 from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS, endpoints
@@ -38,6 +39,21 @@ def test_a_receiver_is_visible_only_in_its_tenant_and_without_its_secrets(site: 
     settings.INGEST = replace(settings.INGEST, added_receivers_enabled=False)
     assert added(Persona.MEMBER, "ours") == []
     assert post(site, "receivers", name="other", url=URL).status_code == 403
+
+
+def test_an_added_receiver_is_listed_before_a_worker_has_reported(site: Site, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(site.receivers, "listed", lambda: None)
+
+    assert post(site, "receivers", name="chat", url=URL).status_code == 204
+
+    response = site.call(Persona.MEMBER, "GET", "/api/v1/receivers").json()
+    assert ([one["name"] for one in response["receivers"]], response["is_known"]) == (["chat"], False)
+    call_command("rules", "receivers", "--tenant=ours")
+    first, second = capsys.readouterr().out.splitlines()
+    assert (first.startswith("chat (https://chat.example)"), second) == (
+        True,
+        "no worker has reported its receivers yet",
+    )
 
 
 @pytest.mark.parametrize("is_operator", [False, True])
