@@ -15,7 +15,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
-from phlareweb.agent.calls import Call, failure_stack
+from phlareweb.agent.calls import Call, current_call, failure_stack
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
@@ -31,7 +31,7 @@ from phlareweb.agent.redaction import PLACEHOLDER, policy, without_secrets
 from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
-from phlareweb.agent.wrapping import wrap
+from phlareweb.agent.wrapping import Assignment, wrap
 
 
 class ProcessProfiler:
@@ -259,6 +259,9 @@ class ProcessProfiler:
         os._exit.__module__ = "os"  # pickle looks the function up there; `posix` still has the original
         # Every new thread calls this first. Unlike a wrapper around `run`, it leaves no frame in the thread's stack.
         wrap(threading.Thread, "_set_ident", after=add_thread)
+        # A new thread then copies its parent's context, so a pool's thread would be in the call even while idle.
+        if getattr(sys.flags, "thread_inherit_context", False):
+            wrap(threading.Thread, "start", around=lambda: Assignment(current_call, None))
 
     def _after_fork(self) -> None:
         if self._has_started and not _precedes_exec(sys._getframe().f_back):

@@ -50,6 +50,11 @@ class _Thread:
     evidence: Evidence = Evidence.UNCLEAR  #: about that visit
     wall: list[int] | None = None  #: the time and the samples at its last stack, as an entry of the wall profile
 
+    @property
+    def has_outlived_call(self) -> bool:
+        """Whether its call was ended by another thread. One that ends a call itself first reports an event."""
+        return self.labels.call is not None and self.labels.call.has_ended and not self.events
+
 
 class ThreadSampler:
     """The threads of one process. :meth:`sample` and :meth:`take` must not run concurrently."""
@@ -145,7 +150,7 @@ class ThreadSampler:
                 self._book(thread, 0, is_timed=False)
                 self._end_visit(thread)
                 del self._threads[native_id]
-            elif cpu_ns == thread.seen_ns and thread.wall is not None:
+            elif cpu_ns == thread.seen_ns and thread.wall is not None and not thread.has_outlived_call:
                 thread.evidence = Evidence.BLOCKED
                 thread.wall[0] += elapsed_ns
                 thread.wall[1] += 1
@@ -166,6 +171,8 @@ class ThreadSampler:
             elif not (is_timed or of_task):
                 self._charge(thread, thread.labels, event_ns)
             thread.labels = labels
+        if thread.has_outlived_call:
+            thread.labels = thread.labels._replace(call=None)
         account = thread.unlabelled if of_task else thread.labels
         if not is_timed:
             self._charge(thread, account, cpu_ns)

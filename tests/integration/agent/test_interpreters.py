@@ -101,6 +101,21 @@ def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(
 
 
 @pytest.mark.parametrize(
+    "command", ["3.14", "3.14 -X thread_inherit_context=1", "3.14t", "3.14t -X thread_inherit_context=0", "no-compiler"]
+)
+def test_a_thread_counts_for_a_call_only_while_it_runs_a_job_during_that_call(
+    receiver: ProfileReceiver, profile: Profile, command: str
+) -> None:
+    seconds = json.loads(profile(*command.split(), "other_threads.py").stdout)
+    wait_for(lambda: receiver.total("calls") == len(seconds), 30, "all calls arrive")
+
+    in_threads = {name: receiver.total("wall", "_bootstrap", task=name) / 1e9 for name in seconds}
+    assert in_threads["plain_thread"] == 0
+    assert in_threads["idle_pool"] < 0.2 * seconds["idle_pool"]
+    assert 0.3 * seconds["outliving_job"] < in_threads["outliving_job"] < 1.5 * seconds["outliving_job"]
+
+
+@pytest.mark.parametrize(
     "name",
     [
         "finalizers_and_mocks",
