@@ -61,9 +61,10 @@ class MessageListener:
                 self._selector.unregister(key.fd)
                 os.close(key.fd)
                 self._exited.append(key.data)
-        for connection in list(self._buffers):
-            yield from self._read(connection)
         while True:
+            # After each `accept`, earlier connections are read again first: their messages may have arrived meanwhile.
+            for connection in list(self._buffers):
+                yield from self._read(connection)
             try:
                 connection, _ = self._listener.accept()
             except OSError:
@@ -71,7 +72,6 @@ class MessageListener:
             connection.setblocking(False)
             self._buffers[connection] = bytearray(), []
             self._selector.register(connection, selectors.EVENT_READ)
-            yield from self._read(connection)
 
     def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
