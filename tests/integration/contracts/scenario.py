@@ -92,6 +92,7 @@ def _calls(times: Timetable) -> Iterator[Step]:
     yield request("/api/v1/calls", {**shop, "by_method": "false"}, ignores=("profiles", "change"))
     yield request("/api/v1/endpoints", hour, mentions=('"GET /search"', '"/cart/<int:number>"'))
     yield request("/api/v1/lines", {**hour, "endpoint": "GET /search"}, mentions=("shop.py", '"burn"'))
+    yield request("/api/v1/outcomes", hour, mentions=('"statuses"', '"200"', '"2xx"'))
     for name in ("running", "deaths", "runs"):
         yield request(f"/api/v1/{name}", {"query": _SHOP, "from": deployed, "until": deployed + HOUR}, output="any")
 
@@ -195,6 +196,7 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield command(f"phlare top shop --type wall --limit 3 --json {stored}")
     yield command(f"phlare endpoints shop {stored}", mentions=("GET /search",))
     yield command(f"phlare lines shop 'GET /search' {stored}", mentions=("shop.py",))
+    yield command(f"phlare outcomes shop {stored}", mentions=("200", "2xx"))
     yield command("phlare findings --json", mentions=('"findings"', '"waiting"'))
     yield command("phlare findings --from now-12h --json", mentions=('"incidents"',))
     yield command("phlareweb ring can-stop ingester-0", output="any")

@@ -22,6 +22,13 @@ from tests.support.writing import remote_write
 
 HOUR, DAY = 3600, 86_400
 SPAN = "00000000000000a7"
+#: Writes sums with the release's own code. Its workers would skip days that are as small as the recorded ones.
+_WRITE_SUMS = """
+from ingest.maintenance.sums import plan
+from ingest.wiring.compaction import get_sum_maintenance
+plan.MIN_ROWS = 0
+assert get_sum_maintenance().run()
+"""
 
 
 @dataclass(frozen=True)
@@ -83,6 +90,7 @@ def fill(player: Player, times: Timetable) -> list[Step]:
     push(times.hourly_block + HOUR, 2)
     player.require(command("phlareweb flush"))
     player.require(command("phlareweb compaction run"))
+    player.require(command(f"phlareweb shell -c '{_WRITE_SUMS}'", variables={"PHLARE_COMPACTION_ENABLED": "1"}))
     repeated += push(times.uncompacted, 2)
     player.require(command("phlareweb flush"))
     # One replica of these is in a block, and two are in WALs.
