@@ -27,7 +27,7 @@ from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.names import Caller, constant_name, hook_thread_pools, hook_threads, thread_label
 from phlareweb.agent.recorder import QueryCounter, Recorder
-from phlareweb.agent.redaction import PLACEHOLDER, policy, without_secrets
+from phlareweb.agent.redaction import PLACEHOLDER, policy, verbatim, without_secrets
 from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
@@ -105,8 +105,7 @@ class ProcessProfiler:
         """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
         if self._recorder is None or not self._recorder.ensure_thread():
             self.ensure_started()
-        if not self.config.free_text:
-            pairs = tuple([(name, PLACEHOLDER) for name, _ in pairs])
+        pairs = tuple([(name, verbatim(value) if self.config.free_text else PLACEHOLDER) for name, value in pairs])
         return self.swap_labels(current.get().extended(pairs))
 
     def begin_task(self, name: str, author: Caller) -> Call:

@@ -9,22 +9,47 @@ from os import F_OK, access  # bound early, because the program may mock them
 #: Replaces whatever is removed.
 PLACEHOLDER = "_"
 MAX_NAME_LENGTH = 1024
+#: A Unicode noncharacter. It precedes a text that :func:`public_text` must not change.
+_VERBATIM = "\ufdd0"
 
 # The patterns are compiled at their first use, which most programs never reach.
-_CREDENTIALS = r"(?<=://)[^\s/]*@|(?<=://)[^\s/:]*:(?!\d+/)\S*@"
-_QUERY = r"(?<=\S)\?(?=\S*=)\S*|(://[^\s?#]*)[?#]\S*"
+_CREDENTIALS = r"(?<=://)[^\s/:]*:(?!\d+/)\S*@|(?<=://)[^\s/]*@"
+_QUERY_OF_URL = r"(://[^\s?#]*)[?#]\S*"
+_QUERY_OF_PATH = r"(?<=\S)\?(?=\S*=)\S*"
 _EMAIL = r"(?<![\w.%+'-])[\w.%+'-]+(?:@|%40)(?:[\w-]+\.)+[^\W\d_]{2,}"
 #: What ``compile`` was given is a path, or else a description that may quote the code itself.
 _PATH = r"[^\s'\"=(<]*|/[^\n]*\.\w+"
 _PSEUDO_FILE = r"<(?:frozen )?[\w./-]+>"
 
 
-def without_secrets(text: str) -> str:
-    """Remove e-mail addresses, and the credentials, query and fragment of URLs."""
-    if "@" in text or "?" in text or "%40" in text or "://" in text:
-        text = re.sub(_QUERY, r"\1", re.sub(_CREDENTIALS, "", text[: 2 * MAX_NAME_LENGTH]))
-        return re.sub(_EMAIL, PLACEHOLDER, text)
-    return text
+def public_text(text: str) -> str:
+    """Remove e-mail addresses, and the credentials, query and fragment of URLs, unless the text is :func:`verbatim`."""
+    if text.startswith(_VERBATIM):
+        return text[1:]
+    if not _may_have_secrets(text):
+        return text
+    return re.sub(_EMAIL, PLACEHOLDER, re.sub(_QUERY_OF_URL, r"\1", re.sub(_CREDENTIALS, "", text)))
+
+
+def verbatim(text: str) -> str:
+    """Mark a value that the program has explicitly asked the profiler to send."""
+    return _VERBATIM + text if _may_have_secrets(text) else text
+
+
+def without_secrets(name: str) -> str:
+    """Like :func:`public_text`, but also remove the query of a bare path, which would damage a route or a statement."""
+    if "?" in name or _may_have_secrets(name):
+        return re.sub(_QUERY_OF_PATH, "", public_text(name[: 2 * MAX_NAME_LENGTH].lstrip(_VERBATIM)))
+    return name
+
+
+def public_file(file: str) -> str:
+    """Like :func:`public_text`, but a file that exists keeps its path."""
+    return public_text(file) if _may_have_secrets(file) and not _exists(file) else file
+
+
+def _may_have_secrets(text: str) -> bool:
+    return "@" in text or "%40" in text or "://" in text
 
 
 @lru_cache(maxsize=8192)

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING, installed_package
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, Samples, Stack, ValueType
+from phlareweb.agent.delivery.text_filter import public_samples
 
 _Key = TypeVar("_Key", bound=Hashable)
 _Function = tuple[str, str, str]  #: name, system name, file
@@ -39,11 +40,12 @@ def encode_pprof(
 ) -> bytes:
     """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes.
 
-    The locations of the installed ``packages`` are marked as application code.
+    The locations of the installed ``packages`` are marked as application code. Secrets are removed here, so that no
+    producer of samples can forget it.
     """
     schema, is_own_file = profile.schema, _own_file_test(tuple(packages)) if packages else None
     tables = _fastest_table_encoder()(
-        profile.samples,
+        public_samples(profile.samples),
         schema.sample_types,
         schema.period_type,
         dict(system_names or {}),

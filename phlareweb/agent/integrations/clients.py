@@ -18,6 +18,7 @@ from phlareweb.agent.integrations.destinations import (
     proxied_name,
     redis_name,
     status_of_error,
+    via_proxy,
 )
 from phlareweb.agent.integrations.operations import Classifier, Outcome, Timing, current_timing, timed
 from phlareweb.agent.profiler import ProcessProfiler
@@ -32,8 +33,9 @@ _AIOHTTP, _REDIS = "aiohttp", "redis"
 def _name_of_connection(connection: Any) -> str:
     """Name a connection of ``http.client`` or a pool of urllib3."""
     if tunnel_port := getattr(connection, "_tunnel_port", None):
-        return host_name(connection._tunnel_host, tunnel_port)
-    return host_name(connection.host, connection.port)
+        return via_proxy(host_name(connection._tunnel_host, tunnel_port))
+    is_proxied = getattr(connection, "proxy", None) is not None or type(connection).__name__.startswith("SOCKS")
+    return via_proxy(host_name(connection.host, connection.port), is_proxied)
 
 
 def _exchange(destinations: Destinations, timing: Timing, response: Any, error: BaseException | None) -> Outcome:
@@ -99,9 +101,11 @@ def _hook_httpcore(profiler: ProcessProfiler, destinations: Destinations, httpco
     def classify(timing: Timing, response: Any, error: BaseException | None) -> Outcome:
         return destinations.exchange(timing, timing.detail, response, error, timing.subject)
 
-    def exchange(_pool: Any, request: Any) -> Timing | None:
+    def exchange(pool: Any, request: Any) -> Timing | None:
         url = request.url
-        return timed(profiler, request, classify, host_name(url.host, url.port or _DEFAULT_PORTS.get(url.scheme)))
+        name = host_name(url.host, url.port or _DEFAULT_PORTS.get(url.scheme))
+        is_proxied = hasattr(pool, "_proxy_url") or getattr(pool, "_proxy", None) is not None
+        return timed(profiler, request, classify, via_proxy(name, is_proxied))
 
     def set_subject(subject: Any) -> None:
         if (timing := current_timing.get()) and timing.classify is classify and timing.subject is not None:
@@ -122,7 +126,8 @@ def _hook_httpcore(profiler: ProcessProfiler, destinations: Destinations, httpco
 
 def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp: Any) -> None:
     def connect(_connector: Any, req: Any) -> Timing | None:
-        return timed(profiler, _AIOHTTP, destinations.preparation, host_name(req.url.raw_host, req.url.port))
+        name = via_proxy(host_name(req.url.raw_host, req.url.port), getattr(req, "proxy", None) is not None)
+        return timed(profiler, _AIOHTTP, destinations.preparation, name)
 
     def classify(timing: Timing, _result: Any, error: BaseException | None) -> Outcome:
         response = timing.detail
@@ -164,8 +169,10 @@ def _hook_redis(
         return destinations.call(redis_name(name, error is not None), error is not None)
 
     def classify_pipeline(timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
+        if replies == []:  # an empty pipeline does not connect
+            return False
         timing.outcome = outcome_at("redis", _redis_address(timing.detail), status_of_error(error))
-        return replies != [] and destinations.call("redis PIPELINE", error is not None)
+        return destinations.call("redis PIPELINE", error is not None)
 
     def command(client: Any, name: Any) -> Timing | None:
         return timed(profiler, _REDIS, classify_command, (client, name))

@@ -62,7 +62,8 @@ def libpq_address(parse: Callable[[Any], dict[str, Any]], conninfo: object, **ke
         host = options.get("host") or options.get("hostaddr") or os.environ.get("PGHOST", "")
         port = options.get("port") or os.environ.get("PGPORT") or 5432
         # With an unescaped slash in a URL's password, the user and the password become the host and the port.
-        if "@" not in options.get("dbname", ""):
+        # With a comma, the status may be that of another host in the list.
+        if "@" not in options.get("dbname", "") + host:
             return host_name(host.partition(",")[0], int(str(port).partition(",")[0]))
     return UNNAMED_HOST
 

@@ -7,6 +7,7 @@ from functools import lru_cache
 
 from phlareweb.agent.delivery.call_profiles import status_name
 from phlareweb.agent.integrations.operations import Outcome, Timing
+from phlareweb.agent.integrations.verified_hosts import CONNECTED, VerifiedHosts
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.queries import OUTGOING, Operation
 from phlareweb.agent.reasons import reason_of
@@ -17,7 +18,7 @@ from phlareweb.agent.weak import WeakIdentityMap
 MAX_DESTINATIONS = 200
 MAX_OUTCOMES = 2000
 OTHER_DESTINATIONS = "[other destinations]"
-#: Stands for a socket's path, and for text that is not a host name, such as ``user:password@host``.
+#: Stands for a socket's path, and for text that is not known to be a host name, see ``verified_hosts``.
 UNNAMED_HOST = "[unnamed host]"
 #: The status of an error without a reason.
 ERROR = "error"
@@ -33,6 +34,7 @@ _COMMAND = r"[A-Za-z][A-Za-z._]{0,31}"
 
 _addresses = BoundedNames(MAX_DESTINATIONS, "destinations of outgoing calls", OTHER_DESTINATIONS)
 _outcomes = BoundedNames(MAX_OUTCOMES, "pairs of a destination and a status")
+_hosts = VerifiedHosts()
 
 
 def _text(value: object) -> str:
@@ -40,7 +42,7 @@ def _text(value: object) -> str:
 
 
 def host_name(host: object, port: object) -> str:
-    """Return ``host:port``."""
+    """Return ``host:port``. It may be a secret, so send it only with :func:`outcome_at` or :class:`Destinations`."""
     return _host_name(_text(host), port if type(port) is int else None)
 
 
@@ -52,19 +54,29 @@ def _host_name(host: str, port: int | None) -> str:
     return name if port is None else f"{name}:{port}"
 
 
+def via_proxy(address: str, is_proxied: bool = True) -> str:
+    """Note whether an address is reached through a proxy, and return it."""
+    if is_proxied:
+        _hosts.note_proxy(_addresses[address])
+    return address
+
+
 def proxied_name(target: object) -> str:
     """Return ``host:port`` if the target of a request is a whole URL, as it is for a proxy. Otherwise return ""."""
     if not (url := _text(target))[:8].lower().startswith(("http://", "https://")):
         return ""
     if (match := re.match(_ABSOLUTE_URL, url)) is None:
         return UNNAMED_HOST
-    return host_name(match["host"], int(match["port"] or (80 if match["scheme"].lower() == "http" else 443)))
+    return via_proxy(host_name(match["host"], int(match["port"] or (80 if match["scheme"].lower() == "http" else 443))))
 
 
 def grpc_name(target: object) -> str:
     """Return ``host:port`` for the target of a channel."""
-    match = re.fullmatch(_GRPC_TARGET, _text(target))
-    return UNNAMED_HOST if match is None else host_name(match["host"], int(match["port"] or 443))
+    if (match := re.fullmatch(_GRPC_TARGET, _text(target))) is None:
+        return UNNAMED_HOST
+    address = host_name(match["host"], int(match["port"] or 443))
+    _hosts.add(_addresses[address])  # the pattern has seen the whole target, and accepts no credentials
+    return address
 
 
 def redis_name(command: object, has_failed: bool) -> str:
@@ -84,7 +96,12 @@ def status_of_error(error: BaseException | None) -> str:
 
 def outcome_at(system: str, address: str, status: str) -> str:
     """Return the frame of an attempt in ``DESTINATION_OUTCOMES``."""
-    return _outcomes[f"{system} {_addresses[address]}: {status}"]
+    return _outcomes[f"{system} {_public_address(address, status)}: {status}"]
+
+
+def _public_address(address: str, status: str) -> str:
+    address = _addresses[address]
+    return address if _hosts.verify(address, status) else UNNAMED_HOST
 
 
 class Destinations:
@@ -109,14 +126,16 @@ class Destinations:
         """Count an HTTP request. ``body`` is the object that later steps belong to."""
         if error is not None or not isinstance(status := getattr(response, "status", None), int):
             status = 0
-        timing.outcome = outcome_at("http", name, status_name(status) or status_of_error(error))
-        return self.call(name, error is not None or status >= 500, body, status >= 400)
+        ending = status_name(status) or status_of_error(error)
+        timing.outcome = outcome_at("http", name, ending)
+        return self.call(_public_address(name, ending), error is not None or status >= 500, body, status >= 400)
 
     def preparation(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
         """Classify a step before :meth:`exchange`, whose detail is the name. If it fails, the call ends there."""
         if error is not None:
             return self.exchange(timing, timing.detail, None, error)
-        return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[timing.detail], 0, 0)
+        name = _public_address(timing.detail, CONNECTED)
+        return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[name], 0, 0)
 
     def is_response(self, response: object) -> bool:
         """Return whether an object was passed to :meth:`call`."""

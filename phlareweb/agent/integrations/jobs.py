@@ -17,6 +17,7 @@ from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import ONLY_OUTCOME, TASK_SENT
+from phlareweb.agent.redaction import PLACEHOLDER, without_secrets
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: Names of queues and routing keys may contain ids, which must not use up the label sets of tasks.
@@ -32,7 +33,7 @@ _sent_names = BoundedNames(MAX_SENT_NAMES, "pairs of a task and the queue that i
 
 
 def _task_labels(task: object, queue: object) -> LabelPairs:
-    return ("task", str(task)), ("queue", _queues[str(queue)])
+    return ("task", str(task)), ("queue", _queues[without_secrets(str(queue))])
 
 
 def _count_sent(profiler: ProcessProfiler, task: object, queue: object, is_delayed: bool = False) -> None:
@@ -84,6 +85,12 @@ def _celery_due_time(request: Any) -> float | None:
     return None
 
 
+def _configured_routing_keys(application: Any) -> set[str]:
+    """Return the names and routing keys of a Celery application's queues, without making it create them."""
+    queues = getattr(vars(application).get("amqp"), "__dict__", {}).get("queues", {})
+    return {key for queue in tuple(queues.values()) for key in (queue.name, queue.routing_key)}
+
+
 class _CeleryJob(Job):
     """Begins and ends in separate signals. A time limit can keep Celery from sending the second one."""
 
@@ -93,6 +100,8 @@ class _CeleryJob(Job):
         self._task, self._request = task, getattr(task, "request", None)
         delivery = getattr(self._request, "delivery_info", None) or {}
         queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
+        if queue and not profiler.config.free_text and queue not in _configured_routing_keys(task.app):
+            queue = PLACEHOLDER
         super().__init__(profiler, _task_labels(getattr(task, "name", ""), queue), _celery_due_time(self._request))
 
     def is_left_over(self) -> bool:

@@ -167,6 +167,37 @@ def test_no_path_key_header_or_credential_reaches_an_upload(
         assert receiver.total(f"backlog_{kind}", call_kind="run") == receiver.total(kind)
 
 
+def test_no_client_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver, services: Services) -> None:
+    done = receiver.profile([sys.executable, "malformed_urls.py", services.closed_port], no_proxy="", http_proxy="")
+    wait_for(lambda: receiver.total("runs"), 30, "the run arrives")
+
+    assert not [text for text in receiver.texts if "zq" in text.lower()]
+    for client in done.stdout.split():
+        outcomes = {sample.functions[0] for sample in receiver.select("attempts", client=client)}
+        assert any(UNNAMED_HOST in outcome for outcome in outcomes), (client, outcomes)
+    named = {sample.functions[0] for sample in receiver.select("attempts", client="well-formed")}
+    assert named == {f"redis cache:{services.closed_port}: ECONNREFUSED", "redis cahce:6379: EAI_NONAME"}
+
+
+@pytest.mark.parametrize(("free_text", "queues"), [("1", {"celery", "_", "user.7"}), ("0", {"celery", "_"})])
+def test_a_routing_key_is_free_text(receiver: ProfileReceiver, free_text: str, queues: set[str]) -> None:
+    code = """if True:
+        import celery
+        @celery.Celery(broker="memory://").task(name="notify")
+        def task():
+            pass
+        for key in ("celery", "user.zq@example.com", "user.7"):
+            task.apply_async(exchange="events", routing_key=key)
+            task.apply(routing_key=key)
+    """
+
+    receiver.profile([sys.executable, "-c", code], PHLARE_AGENT_FREE_TEXT=free_text)
+    wait_for(lambda: receiver.total("calls", __name__="calls", task="notify") == 3, 30, "the tasks arrive")
+
+    assert {sample.labels["queue"] for sample in receiver.select("calls", task="notify")} == queues
+    assert not [text for text in receiver.texts if "zq@" in text]
+
+
 @pytest.mark.quick
 def test_a_setting_turns_them_off(receiver: ProfileReceiver, services: Services) -> None:
     code = (

@@ -13,6 +13,7 @@ from phlareweb.agent.redaction import public_code, without_secrets
         ("poll amqp://guest:p@ss@broker.example.com:5672/shop", "poll amqp://broker.example.com:5672/shop"),
         ("redis://:a/b?c@cache/0", "redis://cache/0"),
         ("GET https://example.com/feed?s3cret#top (retry)", "GET https://example.com/feed (retry)"),
+        ("redis://:P@word/1@cache/0", "redis://cache/0"),
         ("GET /feed?token=abc", "GET /feed"),
         *((name, name) for name in ("celery@worker-1", "ready?", "python@3.11", "http://example.com:80/@shop")),
     ],

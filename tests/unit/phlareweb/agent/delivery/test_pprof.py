@@ -8,6 +8,7 @@ from ingest.api.proto import profile_pb2, push_pb2
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
+from phlareweb.agent.redaction import verbatim
 from tests.integration.agent.programs import encoders
 
 
@@ -52,3 +53,17 @@ def test_system_names_tell_functions_apart_and_only_the_application_has_a_mappin
 
 def test_the_extension_encodes_like_python() -> None:
     encoders.compare_encoders()
+
+
+def test_any_frame_or_label_loses_its_secrets_and_the_total_stays() -> None:
+    code = ("UPDATE t SET a=?,b=?", "<sql>", 0)
+    intended = ("route", r"/^keys/(?P<key>[\w=]+)$"), ("customer", verbatim("ada@example.com"))
+    secrets = ("zq1@example.com", "zq2@example.com", "amqp://zq:P@zq/1@broker/shop?zq")
+    samples = {(((secret, secret, 0), code), (("new_label", secret), *intended)): [1] for secret in secrets}
+
+    encoded = encode_pprof(ProcessProfile(ProfileSchema("new_type", (("things", "count"),)), 1, 2, samples))
+
+    profile = profile_pb2.Profile.FromString(gzip.decompress(encoded))
+    assert [text for text in profile.string_table if "zq" in text] == []
+    assert {code[0], intended[0][1], "ada@example.com", "amqp://broker/shop"} <= set(profile.string_table)
+    assert [sample.value[0] for sample in profile.sample] == [2, 1]
