@@ -170,7 +170,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         if storage.mismatch.is_about_bucket:
             return
     if storage.is_recovering:
-        text = "The catalogue is out of date compared with the bucket, so queries may fail or lack data."
+        text = "The catalogue is out of date compared with the bucket, so queries fail until it is recovered."
         yield HealthCause(
             "recovering",
             text,

@@ -102,7 +102,7 @@ class StorageFacts:
     def fails_queries(self) -> bool:
         """Whether queries that need the bucket may fail."""
         lacks_bucket = self.mismatch is not None and self.mismatch.is_about_bucket
-        return lacks_bucket or self.is_recovering or any(block.is_only_copy for block in self.damaged)
+        return lacks_bucket or any(block.is_only_copy for block in self.damaged)
 
 
 @dataclass(frozen=True, slots=True)

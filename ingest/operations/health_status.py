@@ -182,6 +182,8 @@ def _describe_pushes(pushes: Coverage, shares: WriteShares) -> str:
 def _queries(facts: HealthFacts, found: Mapping[str, Condition]) -> Coverage:
     if facts.unprepared or not facts.away.keys().isdisjoint((Service.REDIS, Service.DATABASE)):
         return Coverage.NONE
+    if facts.storage.is_recovering:
+        return Coverage.NONE
     extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE), facts.roster)
     lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
     return Coverage.SOME if lacks_blocks and extent is Coverage.ALL else extent

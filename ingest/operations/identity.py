@@ -6,6 +6,7 @@ last database to write to the bucket.
 
 The database and the bucket therefore each store the database id, the bucket id and a sequence number. The database's
 number is always incremented first, so a higher number in the bucket proves that the database is an older copy.
+The number advances after every upload, compaction and deletion, so a failover that loses one of them is noticed too.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ GRANTS_KEY: Final = f"{METADATA_FOLDER}/grants.json"
 DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
 #: A marker file in the data directory during an incomplete restore. It blocks the server and backups.
 RESTORE_MARK: Final = "restoring"
+#: The sequence number of a database that is being recovered. It is lower than that of any bucket.
+RECOVERING: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +148,11 @@ class Pairing:
         if self.bucket is None or self.mismatch is Mismatch.WRONG_BUCKET:
             return False
         return self.bucket.sequence > self.database.sequence
+
+    @property
+    def may_advance(self) -> bool:
+        """Whether this is the bucket's current database. An older copy that advanced would hide that it is behind."""
+        return self.bucket is not None and not self.is_behind and self.mismatch in (None, Mismatch.STALE_RETENTION)
 
     @property
     def is_consistent(self) -> bool:

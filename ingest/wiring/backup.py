@@ -71,8 +71,8 @@ def mark_copy_as_older() -> None:
     and django.db.DatabaseError.
     """
     bucket = identity_records.upload_bucket()
-    if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
-        identity_records.advance_sequence(bucket)
+    if identity_records.is_migrated():
+        identity_records.record_change(bucket)
 
 
 def flush(actor: Actor) -> Collection[str]:

@@ -13,8 +13,8 @@ from ingest.adapters.catalogue.bucket_metadata import recover_deletions
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
 from ingest.adapters.catalogue.damage_monitor import DamageMonitor
 from ingest.adapters.catalogue.identity_records import (
-    advance_sequence,
     read_pairing,
+    record_change,
     update_database_identity,
     upload_bucket,
 )
@@ -51,6 +51,7 @@ class StorageMaintenance:
         try:
             renew()
             pairing = installation.synchronize_if_writable()
+            processes.get_rollback_guard().observe(pairing)
             self.is_consistent = pairing.is_consistent
             if self.is_consistent and not self._has_recorded_variables:
                 update_database_identity(worker_variables=installation.shared_variables())
@@ -81,12 +82,11 @@ class StorageMaintenance:
             bucket = upload_bucket()
             try:
                 renew()
+                try:
+                    record_change(bucket)
+                except BucketError as error:  # the bucket may be full, and only retention frees space
+                    log.warning("bucket_metadata_not_written", error=str(error))
                 if read_pairing(bucket).is_consistent:
-                    try:
-                        advance_sequence(bucket)
-                    except BucketError as error:  # the bucket may be full, and only retention frees space
-                        log.warning("bucket_metadata_not_written", error=str(error))
-                        return read_pairing(bucket).is_consistent
                     return True
             except _UNAVAILABLE as error:
                 problem = str(error)

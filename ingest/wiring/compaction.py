@@ -13,12 +13,13 @@ import structlog
 from django.conf import settings
 from ulid import ULID
 
-from ingest.adapters.catalogue.identity_records import upload_bucket
+from ingest.adapters.catalogue.identity_records import record_change, upload_bucket
 from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, OrmCompaction, OrmMetricCompaction
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
+from ingest.adapters.db.database import database
 from ingest.adapters.read_path.block_cache import claim_folder
 from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
@@ -31,6 +32,7 @@ from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.maintenance.compaction.worker import Compactor, DiskFullError, JobResult, Scratch
 from ingest.maintenance.sums.service import SumMaintenance
 from ingest.maintenance.sums.turns import CompactionTurns
+from ingest.storage.files.errors import BucketError
 from ingest.storage.merge.bounds import BOUNDS, bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
@@ -107,7 +109,20 @@ def _new_ulid() -> str:
 def _run(job: int) -> JobResult | None:
     """Run a job. Return None if it cannot be claimed."""
     with once("compaction_turns", CompactionTurns).job():
-        return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
+        for compactor in get_compactors():
+            if (done := compactor.run(job)) is not None:
+                _record_job()
+                return done
+    return None
+
+
+def _record_job() -> None:
+    """If this fails, retention still advances the sequence number before it deletes the job's sources."""
+    try:
+        with database(CompactionDatabaseError):
+            record_change(upload_bucket())
+    except (BucketError, CompactionDatabaseError) as error:
+        log.warning("bucket_metadata_not_written", error=str(error))
 
 
 def _due() -> Sequence[int]:

@@ -111,7 +111,7 @@ def _collect_facts() -> HealthFacts:
             settings.INGEST.max_queue_messages,
         )
 
-    poll = partial(read_storage_facts, processes.get_redis())
+    poll = partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard())
     storage = once("storage_monitor", lambda: StorageMonitor(poll, _storage_period_seconds))
     found, tenants = once("fact_finder", build).facts(_now_ms()), get_tenant_settings()
     unprepared = access_problems()
@@ -152,7 +152,9 @@ def collect_once() -> HealthFacts:
 
     This function is meant for commands, so it starts no long-lived threads.
     """
-    storage = StorageMonitor(partial(read_storage_facts, processes.get_redis()), lambda _: None)
+    storage = StorageMonitor(
+        partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard()), lambda _: None
+    )
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
     outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))
     tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)

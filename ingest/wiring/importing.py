@@ -14,6 +14,7 @@ from ulid import ULID
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.retention_preview import limits_in_force, limits_of_metrics
+from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.maintenance.importing.admission import ImportPolicy
 from ingest.maintenance.importing.service import Importer
 from ingest.profiles.retention_rules import periods_of
@@ -40,4 +41,5 @@ def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
         for folder in left:
             shutil.rmtree(folder)
         fcntl.flock(lock, fcntl.LOCK_SH)
-        yield Importer(tenant, policy, upload_bucket(), OrmCatalogue().add, scratch, lambda: str(ULID()))
+        register = UploadRegister(OrmCatalogue(), upload_bucket())
+        yield Importer(tenant, policy, upload_bucket(), register.add, scratch, lambda: str(ULID()))

@@ -20,6 +20,8 @@ from ingest.adapters.catalogue.catalogue_rebuild import (
 )
 from ingest.adapters.catalogue.identity_records import (
     advance_sequence,
+    begin_recovery,
+    finish_recovery,
     new_id,
     read_pairing,
     update_database_identity,
@@ -120,27 +122,31 @@ def recover_if_behind() -> Pairing:
     pairing = read_pairing(bucket)
     if pairing.bucket is None or not pairing.is_behind:
         return pairing
-    rebuilt = recover_database()
+    if not begin_recovery(pairing.database):
+        return read_pairing(bucket)
+    rebuilt = recover_database(rereads_listed=False)  # queries fail meanwhile
     log.warning("database_recovered", blocks=rebuilt.blocks, removed=len(rebuilt.removed), left_out=rebuilt.left_out)
     is_stale = bool(bucket_metadata.retention_differences(bucket))
-    update_database_identity(sequence=pairing.bucket.sequence, has_stale_retention=is_stale)
+    finish_recovery(pairing.bucket.sequence, has_stale_retention=is_stale)
     return read_pairing(bucket)
 
 
-def recover_database() -> RebuildResult:
+def recover_database(rereads_listed: bool = True) -> RebuildResult:
     """Apply the recorded revocations to a new or restored database, and rebuild its catalogue.
 
-    Its compaction jobs are discarded, since none can be running.
+    Its compaction jobs are discarded. One that is still running cannot commit afterwards.
     """
     revocations.recover_revocations(blocks_bucket())
     discard_interrupted_compactions(blocks_bucket())
-    return rebuild_from_bucket(blocks_bucket())
+    return rebuild_from_bucket(blocks_bucket(), rereads_listed=rereads_listed)
 
 
-def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter) -> RebuildResult:
+def rebuild_from_bucket(
+    bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter, rereads_listed: bool = True
+) -> RebuildResult:
     """Make the deletions and the catalogues of blocks and roll-ups match the bucket."""
     bucket_metadata.recover_deletions(bucket)  # first, so that queries never see deleted profiles
-    rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress)
+    rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress, rereads_listed)
     return replace(rebuilt, left_out=(*rebuilt.left_out, *rebuild_rollups(bucket)))
 
 

@@ -27,7 +27,7 @@ from ingest.wiring.once import once
 
 
 def _querier() -> Querier:
-    metrics = OrmMetrics()
+    metrics = OrmMetrics(processes.get_rollback_guard())
     return once("metrics_querier", lambda: processes.get_querier().over(metrics, metrics.deletions))
 
 

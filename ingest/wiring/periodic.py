@@ -36,6 +36,8 @@ REPAIR_SECONDS = 3600.0
 #: Check interval while the bucket is missing or blocks are damaged, so that the health status reflects a repair
 #: quickly.
 RECHECK_SECONDS = 2.0
+#: Longest interval between a worker's checks. Each tick reaches only one worker, but all must notice a rollback.
+CHECK_SECONDS = 30.0
 
 
 def watch_clock() -> None:
@@ -121,13 +123,13 @@ def _retain() -> None:
         release_watch.delete_expired()
 
 
-def _check_storage() -> float | None:
-    """Check the storage. Return the seconds until the next check, or None to wait for the next tick."""
+def _check_storage() -> float:
+    """Check the storage. Return the seconds until the next check, unless a tick comes first."""
     maintenance = catalogue.get_storage_maintenance()
     needs_repair = maintenance.check()
     if maintenance.is_consistent:
         compaction.resume()
-    return RECHECK_SECONDS if needs_repair else None
+    return RECHECK_SECONDS if needs_repair else CHECK_SECONDS
 
 
 def _tick() -> None:

@@ -25,8 +25,10 @@ from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
+from ingest.adapters.catalogue.rollback_guard import RollbackGuard
 from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
+from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
@@ -173,7 +175,12 @@ def get_write_times() -> WriteTimes:
 
 def get_catalogue() -> OrmCatalogue:
     """Return the catalogue of blocks in the bucket."""
-    return _once("catalogue", OrmCatalogue)
+    return _once("catalogue", lambda: OrmCatalogue(get_rollback_guard()))
+
+
+def get_rollback_guard() -> RollbackGuard:
+    """Return the guard that this process's storage checks update, and that its queries consult."""
+    return _once("rollback_guard", RollbackGuard)
 
 
 # --------------------------------------------------------------------------------------------------------------- web
@@ -315,7 +322,7 @@ def _build_querier() -> Querier:
         get_native_names(),
         at_once,
         FunctionComparer,
-        OrmSums(),
+        OrmSums(get_rollback_guard()),
     )
 
 
@@ -325,7 +332,7 @@ def get_history() -> History:
     def build() -> History:
         config = settings.INGEST
         return History(
-            OrmRollups(),
+            OrmRollups(get_rollback_guard()),
             blocks_bucket(),
             config.rollup_labels,
             round(config.upload_seconds * 1000),
@@ -422,7 +429,7 @@ def build_ingester(instance: str, directory: Path) -> Ingester:
         IngesterLock(directory, settings.VERSION, is_guard_enabled),
         store,
         bucket=upload_bucket(),
-        register=get_catalogue(),
+        register=UploadRegister(get_catalogue(), upload_bucket()),
         maintenance=MaintenanceConfig(
             interval_seconds=config.upload_interval_seconds,
             retry_max_seconds=config.upload_retry_max_seconds,

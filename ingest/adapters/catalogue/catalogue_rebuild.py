@@ -46,14 +46,27 @@ class _BucketScan:
 
 
 def rebuild_catalogue(
-    bucket: Bucket, catalogue: OrmCatalogue, progress: Callable[[Sequence[str]], Iterable[str]]
+    bucket: Bucket,
+    catalogue: OrmCatalogue,
+    progress: Callable[[Sequence[str]], Iterable[str]],
+    rereads_listed: bool = True,
 ) -> RebuildResult:
     """Update the catalogue to match the bucket.
 
     `progress` wraps the iterable of keys to be read, so that it can display a progress bar. Raises BucketError if the
     bucket cannot be read. Rows written before the error are valid.
+
+    Without `rereads_listed`, the ``meta.json`` of a block that has a row is not downloaded. That is enough for an older
+    copy of the database, because blocks are immutable.
     """
-    found = _put(bucket, catalogue, progress(_metas(bucket)))
+    keys = _metas(bucket)
+    profiles: set[str] = set()
+    metrics: set[str] = set()
+    if not rereads_listed:
+        profiles, metrics = _listed(BlockRecord, keys), _listed(MetricBlockRecord, keys)
+    found = _put(bucket, catalogue, progress(_without(keys, profiles | metrics)))
+    found.profiles |= profiles
+    found.metrics |= metrics
     _put_compacted(catalogue, found.compacted, catalogue.visible_sources() & found.profiles)
     doomed = [(ulid, prefix) for ulid, prefix in catalogue.everything() if ulid not in found.profiles]
     removed = tuple(ulid for ulid, prefix in doomed if _remove(bucket, catalogue, ulid, prefix))
@@ -86,13 +99,7 @@ def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
     Raises BucketError and django.db.DatabaseError.
     """
     keys = _metas(bucket)
-    unlisted: list[str] = []
-    for start in range(0, len(keys), _ROWS_AT_ONCE):
-        some = {key.split("/")[-2]: key for key in keys[start : start + _ROWS_AT_ONCE]}
-        for records in (BlockRecord, MetricBlockRecord):
-            for ulid in records.objects.filter(ulid__in=some).values_list("ulid", flat=True):
-                del some[ulid]
-        unlisted += some.values()
+    unlisted = _without(keys, _listed(BlockRecord, keys) | _listed(MetricBlockRecord, keys))
     found = _put(bucket, catalogue, unlisted)
     if unlisted:
         _put_compacted(catalogue, found.compacted, catalogue.visible_sources())
@@ -102,6 +109,23 @@ def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
 
 def _metas(bucket: Bucket) -> list[str]:
     return [key for key in bucket.list("") if key.endswith(f"/{META_FILE}")]
+
+
+def _ulid_of(key: str) -> str:
+    return key.split("/")[-2]
+
+
+def _listed(records: type[BlockRecord] | type[MetricBlockRecord], keys: Sequence[str]) -> set[str]:
+    """Return the ULIDs of the blocks among `keys` that have a row."""
+    ulids: set[str] = set()
+    for start in range(0, len(keys), _ROWS_AT_ONCE):
+        batch = [_ulid_of(key) for key in keys[start : start + _ROWS_AT_ONCE]]
+        ulids.update(records.objects.filter(ulid__in=batch).values_list("ulid", flat=True))
+    return ulids
+
+
+def _without(keys: Sequence[str], ulids: set[str]) -> list[str]:
+    return [key for key in keys if _ulid_of(key) not in ulids]
 
 
 def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _BucketScan:

@@ -13,7 +13,7 @@ from django.db.models import QuerySet
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.bucket_metadata import write_deletions
-from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, upload_bucket
+from ingest.adapters.catalogue.identity_records import read_pairing, record_change, upload_bucket
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import rows_of
 from ingest.adapters.db.orm_audit import record_access
@@ -90,8 +90,7 @@ def _copy_to_bucket() -> None:
         pairing = read_pairing(bucket)
         if pairing.bucket is None or not pairing.is_own_bucket:
             return
-        if pairing.is_consistent:
-            advance_sequence(bucket)  # so that restoring an older database triggers recovery at startup
+        record_change(bucket)
         write_deletions(bucket)
     except (StorageError, DatabaseError) as error:
         log.warning("deletion_not_in_bucket", error=str(error))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +21,7 @@ from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucke
 from ingest.adapters.db.database import database
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
-from ingest.operations.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Mismatch, Pairing
+from ingest.operations.identity import IDENTITY_KEY, RECOVERING, BucketIdentity, DatabaseIdentity, Mismatch, Pairing
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
@@ -29,6 +29,8 @@ _ROW_ID: Final = 1
 _DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import time: building a decoder is not thread-safe
 #: For a bucket without an identity: how many of the catalogue's newest blocks of each kind are looked up in the bucket.
 _SAMPLED_BLOCKS: Final = 10
+#: Writes of the identity per change. If the number still advances after these, other processes are writing it.
+_MAX_WRITES: Final = 3
 
 
 def read_pairing(bucket: Bucket) -> Pairing:
@@ -96,6 +98,39 @@ def update_database_identity(**changes: object) -> None:
 def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
     """Overwrite the object in the bucket that stores the bucket's identity."""
     bucket.put(IDENTITY_KEY, msgspec.json.encode(identity))
+
+
+def record_change(bucket: Bucket) -> None:
+    """Advance the sequence number after a commit, so that a copy of the database without that commit is outdated.
+
+    Does nothing unless this is the bucket's current database. Any number of processes may call this concurrently.
+    """
+    pairing = read_pairing(bucket)
+    if pairing.bucket is None or not pairing.may_advance:
+        return
+    written = pairing.bucket.sequence
+    # The filter matches nothing if the database has gone back in time since the pairing was read.
+    InstallationRecord.objects.filter(sequence__gte=written).update(sequence=F("sequence") + 1)
+    # A slow write may replace another process's higher number, so the number is read again after each write.
+    for _ in range(_MAX_WRITES):
+        sequence = database_identity().sequence
+        if sequence <= written:
+            return
+        write_bucket_identity(bucket, replace(pairing.bucket, sequence=sequence))
+        written = sequence
+
+
+def begin_recovery(outdated: DatabaseIdentity) -> bool:
+    """Mark the database as being recovered. Return False if another process has recovered it meanwhile."""
+    update_database_identity()
+    return bool(InstallationRecord.objects.filter(sequence__lte=outdated.sequence).update(sequence=RECOVERING))
+
+
+def finish_recovery(sequence: int, has_stale_retention: bool) -> None:
+    """Give a recovered database the bucket's sequence number, unless another process has finished first."""
+    InstallationRecord.objects.filter(sequence=RECOVERING).update(
+        sequence=sequence, has_stale_retention=has_stale_retention
+    )
 
 
 def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:

@@ -18,6 +18,7 @@ from django.db.models import Count, Max, Min, Sum
 from ingest.adapters.catalogue.deletion_records import deletions_in, reopen_deletions
 from ingest.adapters.catalogue.orm_metrics import add_metric_blocks
 from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
@@ -38,7 +39,7 @@ class CatalogueUnavailableError(StorageError):
     """The catalogue is temporarily not writable."""
 
 
-class OrmCatalogue:
+class OrmCatalogue(GuardedReader):
     """Reads and writes :class:`ingest.models.BlockRecord`. Safe to use from long-lived threads."""
 
     def add(self, meta: Mapping[str, Any], prefix: str) -> None:
@@ -102,6 +103,7 @@ class OrmCatalogue:
         Raises UnavailableError if the catalogue cannot be read, because the query result could be incomplete.
         """
         with _reading():
+            self._guard.check()
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         return [
             BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series, samples)
@@ -121,6 +123,7 @@ class OrmCatalogue:
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
         """Return the tenant's deletions in the range. Raises UnavailableError if the catalogue cannot be read."""
         with _reading():
+            self._guard.check()
             return deletions_in(tenant, start_ns, end_ns)
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
@@ -133,6 +136,7 @@ class OrmCatalogue:
             tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns
         )
         with _reading():
+            self._guard.check()
             found = overlapping.aggregate(
                 blocks=Count("pk"), first=Min("min_time_ns", default=0), last=Max("max_time_ns", default=-1), **sums
             )

@@ -120,7 +120,7 @@ class OrmCompaction:
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return the blocks whose gauge roll-ups are stale, by tenant.
+        """Return the blocks whose roll-ups are stale, by tenant.
 
         Each tenant's value is a pair: the stale blocks, and the ULIDs of the blocks that are already part of a job.
         Blocks of quarantined jobs are excluded.
@@ -388,7 +388,8 @@ def _in_jobs(tenant: str) -> tuple[set[str], set[str]]:
 
 
 def _rolled_up(block: CompactionCandidate, rollup: RollupRecord) -> RolledUpBlock:
-    return RolledUpBlock(block, rollup.gauge_version < GAUGE_VERSION, rollup.state_since_ms)
+    is_outdated = rollup.gauge_version is not None and rollup.gauge_version < GAUGE_VERSION
+    return RolledUpBlock(block, is_outdated, rollup.state_since_ms)
 
 
 def _is_left(deletion: ProfileDeletion) -> bool:

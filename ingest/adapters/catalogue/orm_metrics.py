@@ -8,6 +8,7 @@ from typing import Any
 from ingest.adapters.catalogue.deletion_records import metric_deletions_in
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.retention_preview import limits_of_metrics
+from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import MetricBlockRecord, ProfileDeletion
@@ -33,12 +34,13 @@ _STORED = (
 )
 
 
-class OrmMetrics:
+class OrmMetrics(GuardedReader):
     """Implements :class:`~ingest.querier.ports.Catalogue` on :class:`ingest.models.MetricBlockRecord`."""
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
         with database(UnavailableError):
+            self._guard.check()
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
 
@@ -52,6 +54,7 @@ class OrmMetrics:
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
         """Return the deletions of the tenant's metrics in the range."""
         with database(UnavailableError):
+            self._guard.check()
             return metric_deletions_in(tenant, start_ns, end_ns)
 
     def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:

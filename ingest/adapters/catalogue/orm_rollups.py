@@ -11,6 +11,7 @@ from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet
 from ingest.adapters.catalogue.deletion_records import dated_deletions
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.maintenance.retention.plan import BlockState
@@ -36,7 +37,7 @@ _FLAMEGRAPHS = f"""
 """
 
 
-class OrmRollups:
+class OrmRollups(GuardedReader):
     """Reads and writes :class:`ingest.models.RollupRecord`. Thread-safe."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
@@ -62,6 +63,7 @@ class OrmRollups:
         """Return the roll-ups that overlap ``start_ns <= time < end_ns``."""
         rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).order_by("min_time_ns", "ulid")
         with database(UnavailableError):
+            self._guard.check()
             found = list(rows)
             deletions = dated_deletions(tenant, start_ns, end_ns) if found else []
         return [
@@ -129,25 +131,30 @@ def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySe
 
 
 def stale_rollups() -> QuerySet:
-    """Return the visible roll-ups whose gauges must be recomputed.
+    """Return the visible roll-ups that must be computed again from their blocks.
 
-    A roll-up stores gauges as time-weighted values. The weights are stale if an earlier version of the server computed
-    them. They are also stale if they ignore the profiles of another roll-up that overlaps in time. Roll-ups from the
-    same compaction job do not make each other stale, because they became visible together.
+    A roll-up is outdated if an earlier version weighted its gauges, if it is damaged, or if its row was recovered from
+    the bucket. A recovered block may be visible beside the blocks that it had replaced, so the roll-ups that overlap an
+    outdated one are stale too. Compacting them together removes the duplicates.
+
+    The time weights of gauges are also stale if they ignore the profiles of another roll-up that overlaps in time.
+    Roll-ups from the same compaction job do not make each other stale, because they became visible together.
     """
-    with_gauges = RollupRecord.objects.filter(
-        state=BlockState.KEPT,
-        gauge_version__isnull=False,
-        ulid__in=BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid"),
+    visible = RollupRecord.objects.filter(
+        state=BlockState.KEPT, ulid__in=BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid")
     )
-    others = with_gauges.filter(
+    overlapping = visible.filter(
         tenant=OuterRef("tenant"),
         max_time_ns__gte=OuterRef("min_time_ns"),
         # no block spans a longer time; this condition bounds the index scan
         max_time_ns__lt=OuterRef("max_time_ns") + NS_PER_DAY,
         min_time_ns__lte=OuterRef("max_time_ns"),
     ).exclude(state_since_ms=OuterRef("state_since_ms"))
-    return with_gauges.filter(Q(gauge_version__lt=GAUGE_VERSION) | Exists(others))
+    is_outdated, has_gauges = Q(gauge_version__lt=GAUGE_VERSION), Q(gauge_version__isnull=False)
+    is_stale = has_gauges & Exists(overlapping.filter(has_gauges))
+    if visible.filter(is_outdated).exists():  # rare, and costs a subquery per roll-up
+        is_stale |= is_outdated | Exists(overlapping.filter(is_outdated))
+    return visible.filter(is_stale)
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:

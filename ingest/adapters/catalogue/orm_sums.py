@@ -9,6 +9,7 @@ from django.db.models import Sum
 
 from ingest.adapters.catalogue.deletion_records import dated_deletions
 from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.sums import plan
@@ -27,7 +28,7 @@ _BLOCKS = f"""
 _decoder = msgspec.msgpack.Decoder(Manifest)
 
 
-class OrmSums:
+class OrmSums(GuardedReader):
     """Implements ``SumCatalogue`` for queries and ``SumRecords`` for workers. Methods raise UnavailableError."""
 
     def now_ns(self) -> int:
@@ -40,6 +41,7 @@ class OrmSums:
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockSpan]:
         with database(UnavailableError):
+            self._guard.check()
             deletions, rows = dated_deletions(tenant, start_ns, end_ns), rows_of(_BLOCKS, tenant, start_ns, end_ns)
         blocks = []
         for ulid, prefix, first_ns, last_ns, count, size_bytes, level, applied_ms in rows:

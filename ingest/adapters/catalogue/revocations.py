@@ -14,11 +14,11 @@ from django.contrib.auth import get_user_model
 from django.db import DatabaseError, transaction
 
 from ingest.access.types import SCOPES_OF_ROLE, AccessAction, Role, Scope
-from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, upload_bucket
+from ingest.adapters.catalogue.identity_records import read_pairing, record_change, upload_bucket
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants import membership_records, token_records
 from ingest.models import ApiToken, Membership
-from ingest.operations.identity import GRANTS_KEY, Mismatch, Pairing
+from ingest.operations.identity import GRANTS_KEY, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
@@ -42,13 +42,13 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
 
     Raises BucketError and django.db.DatabaseError.
     """
-    if pairing.bucket is None or pairing.is_behind or pairing.mismatch not in (None, Mismatch.STALE_RETENTION):
+    if not pairing.may_advance:
         return
     recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
     current = _current()
     revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
     if revoked - recorded.revoked:
-        advance_sequence(bucket)  # so that an older copy of the database is recovered at startup
+        record_change(bucket)  # so that an older copy of the database is recovered at startup
     _replace(bucket, recorded, _Grants(current.granted, revoked))
 
 

@@ -16,6 +16,7 @@ from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.overdue_data import read_overdue
+from ingest.adapters.catalogue.rollback_guard import RollbackGuard
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
 from ingest.adapters.db.database import release_connection, renew
@@ -58,11 +59,12 @@ def check_database() -> str:
         connection.close()  # the connection belongs to this thread
 
 
-def read_storage_facts(client: redis.Redis) -> StorageFacts:
-    """Return the state of the stored data. Raises BucketError and django.db.DatabaseError."""
+def read_storage_facts(client: redis.Redis, guard: RollbackGuard) -> StorageFacts:
+    """Return the state of the stored data, and update ``guard``. Raises BucketError and django.db.DatabaseError."""
     try:
         renew()
         pairing = read_pairing(blocks_bucket())
+        guard.observe(pairing)
         try:
             damaged, overdue = tuple(unreadable(client)), read_overdue(client)
         except redis.RedisError:

@@ -126,7 +126,7 @@ class CompactionCatalogue(Protocol):
         """
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return the blocks whose gauge roll-ups are stale, by tenant.
+        """Return the blocks whose roll-ups are stale, by tenant.
 
         Each tenant's value is a pair: the stale blocks, and the ULIDs of the blocks that are already in a job. The
         blocks of quarantined jobs are excluded.

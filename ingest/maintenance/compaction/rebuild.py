@@ -1,4 +1,4 @@
-"""Plans the jobs that rebuild stale gauge roll-ups from their blocks.
+"""Plans the jobs that rebuild stale roll-ups from their blocks.
 
 A roll-up weights gauge profiles using only the timestamps in its own block. The weights are wrong if another block,
 such as an out-of-order block, has profiles between those timestamps. Such overlapping blocks are therefore compacted
@@ -27,10 +27,10 @@ MAX_REBUILDS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class RolledUpBlock:
-    """A compacted block whose roll-up has gauges."""
+    """A compacted block whose roll-up is stale."""
 
     block: CompactionCandidate
-    is_outdated: bool  #: an earlier version wrote the roll-up
+    is_outdated: bool  #: an earlier version wrote the roll-up, or it is damaged or was recovered from the bucket
     committed_ms: int  #: the same for all outputs of one job
 
 
