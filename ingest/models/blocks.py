@@ -65,7 +65,7 @@ class BlockRecord(models.Model):
     deletions_ms = models.BigIntegerField(
         default=0,
         db_default=0,
-        help_text="Time up to which deletion requests have been applied to the block, in Unix milliseconds.",
+        help_text="Watermark of the deletion requests that have been applied to the block.",
     )
 
     class Meta:
@@ -114,7 +114,7 @@ class RollupRecord(models.Model):
     deletions_ms = models.BigIntegerField(
         default=0,
         db_default=0,
-        help_text="Time up to which deletion requests have been applied to the roll-up, in Unix milliseconds.",
+        help_text="Watermark of the deletion requests that have been applied to the roll-up.",
     )
     gauge_version = models.SmallIntegerField(
         null=True,

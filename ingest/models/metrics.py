@@ -37,7 +37,7 @@ class MetricBlockRecord(models.Model):
     deletions_ms = models.BigIntegerField(
         default=0,
         db_default=0,
-        help_text=("Time up to which deletion requests have been applied, in Unix milliseconds."),
+        help_text=("Watermark of the deletion requests that have been applied to the block."),
     )
 
     class Meta:

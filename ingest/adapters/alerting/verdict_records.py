@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from ingest.adapters.catalogue.deletion_records import dated_deletions
+from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database, rows_of
 from ingest.insights.releases.verdicts import ReleaseVerdict
 from ingest.models import VerdictRecord
@@ -29,14 +29,15 @@ class OrmVerdicts:
 
     def get(self, before: Selection, after: Selection) -> ReleaseVerdict | None:
         with database(UnavailableError):
-            if not (rows := rows_of(_DOCUMENT, _key(before, after))):
-                return None
-            try:
-                verdict = _decoder.decode(rows[0][0])
-            except msgspec.DecodeError:  # another version wrote it
-                return None
-            deletions = dated_deletions(after.tenants[0], *_range_ns(verdict))
-        return None if _is_deleted(verdict, _service_of(after), deletions) else verdict
+            verdict = _load(_key(before, after))
+        if verdict is None or verdict.deletions != self.count_deletions(verdict.sides(before, after)[1]):
+            return None
+        return verdict
+
+    def count_deletions(self, sel: Selection) -> int:
+        with database(UnavailableError):
+            deletions = deletions_in(sel.tenants[0], *_range_ns(sel))
+        return _count_affecting(deletions, _service_of(sel), *_range_ns(sel))
 
     def put(self, before: Selection, after: Selection, verdict: ReleaseVerdict) -> None:
         columns = {name: getattr(verdict, name) for name in ("start_ms", "end_ms", "judged_ms")}
@@ -52,7 +53,7 @@ def delete_expired(periods_of: Callable[[str], Periods], now_ms: int) -> None:
     """Delete the verdicts whose profiles retention or a deletion may have removed. Raises UnavailableError."""
     with database(UnavailableError):
         for tenant in set(VerdictRecord.objects.values_list("tenant", flat=True)):
-            periods, deletions = periods_of(tenant), dated_deletions(tenant, 0, now_ms * NS_PER_MS)
+            periods, deletions = periods_of(tenant), deletions_in(tenant, 0, 2**63 - 1)
             for row in VerdictRecord.objects.filter(tenant=tenant).defer("document"):
                 service = bytes(row.service).decode()
                 is_old = (now_ms - row.start_ms) * NS_PER_MS > _retention_ns(service, periods)
@@ -74,15 +75,30 @@ def _retention_ns(service: str, periods: Periods) -> int:
     return min(filter(None, possible_ns))
 
 
-def _is_deleted(
-    verdict: ReleaseVerdict | VerdictRecord, service: str, deletions: Sequence[tuple[int, Deletion]]
-) -> bool:
-    later = (deletion for since_ms, deletion in deletions if since_ms > verdict.judged_ms)
-    return any(deletion.may_affect(((LABEL_SERVICE_NAME, service),), *_range_ns(verdict)) for deletion in later)
+def _load(key: str) -> ReleaseVerdict | None:
+    if not (rows := rows_of(_DOCUMENT, key)):
+        return None
+    try:
+        return _decoder.decode(rows[0][0])
+    except msgspec.DecodeError:  # another version wrote it
+        return None
 
 
-def _range_ns(verdict: ReleaseVerdict | VerdictRecord) -> tuple[int, int]:
-    return verdict.start_ms * NS_PER_MS, (verdict.end_ms + 1) * NS_PER_MS
+def _is_deleted(row: VerdictRecord, service: str, deletions: Sequence[Deletion]) -> bool:
+    """Return whether a deletion that the verdict does not reflect may affect it."""
+    affecting = _count_affecting(deletions, service, *_range_ns(row))
+    if not affecting:
+        return False
+    verdict = _load(row.key)
+    return verdict is None or verdict.deletions < affecting
+
+
+def _count_affecting(deletions: Sequence[Deletion], service: str, start_ns: int, end_ns: int) -> int:
+    return sum(deletion.may_affect(((LABEL_SERVICE_NAME, service),), start_ns, end_ns - 1) for deletion in deletions)
+
+
+def _range_ns(judged: Selection | VerdictRecord) -> tuple[int, int]:
+    return judged.start_ms * NS_PER_MS, (judged.end_ms + 1) * NS_PER_MS
 
 
 def _service_of(sel: Selection) -> str:

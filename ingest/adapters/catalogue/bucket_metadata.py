@@ -14,6 +14,9 @@ from typing import Final
 import msgspec
 import structlog
 
+from ingest.adapters.catalogue.deletion_watermarks import (
+    insert_deletion,
+)
 from ingest.models import ProfileDeletion, Tenant
 from ingest.operations.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
 from ingest.storage.files.bucket import Bucket
@@ -77,7 +80,7 @@ def recover_deletions(bucket: Bucket) -> int:
             if content != known[key]:
                 bucket.put(key, known[key])
         elif key.endswith(f"/{_digest(content)}.json"):
-            ProfileDeletion.objects.create(**msgspec.structs.asdict(_DELETION_DECODER.decode(content)))
+            insert_deletion(ProfileDeletion(**msgspec.structs.asdict(_DELETION_DECODER.decode(content))))
             added += 1
         else:
             log.error("deletion_unreadable", key=key, advice="create the deletion again, then remove this object")

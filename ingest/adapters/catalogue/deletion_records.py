@@ -13,6 +13,11 @@ from django.db.models import QuerySet
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.bucket_metadata import write_deletions
+from ingest.adapters.catalogue.deletion_watermarks import (
+    PositionedDeletions,
+    insert_deletion,
+    position_of,
+)
 from ingest.adapters.catalogue.identity_records import read_pairing, record_change, upload_bucket
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import rows_of
@@ -39,8 +44,9 @@ log = structlog.get_logger(__name__)
 #: range.
 MAX_DELETIONS = 1000
 MAX_SELECTOR_CHARS = 4096
-#: Upper bound on the time between reading the clock and committing a deletion.
-COMMIT_MS = 60_000
+#: How far the end of a deletion may be in the future, because the client's clock may be ahead.
+_CLOCK_SKEW_MS = 60_000
+
 _DELETIONS = (
     f"SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
     " WHERE tenant = %s AND end_ns > %s AND start_ns < %s ORDER BY id"
@@ -54,7 +60,7 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
     ValidationError if the deletion is not allowed. Can also raise django.db.DatabaseError.
     """
     now_ns = database_now_ns()
-    if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # allow for clock skew
+    if not start_ns < end_ns <= now_ns + _CLOCK_SKEW_MS * NS_PER_MS:
         raise ValidationError("The end of the range must be after its start, and not in the future.")
     if ProfileDeletion.objects.filter(tenant=tenant).count() >= MAX_DELETIONS:
         raise ValidationError(f"The limit of {MAX_DELETIONS} deletions is reached.")
@@ -75,7 +81,7 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
     detail = f"profiles from {shown_ns(row.start_ns)} to {shown_ns(row.end_ns)} UTC of {row.selector}"
     with transaction.atomic():
         row.created_ms, row.created_by = database_now_ns() // NS_PER_MS, actor.name[:150]
-        row.save()
+        insert_deletion(row)
         record_access(actor, AccessAction.DELETE_PROFILES, row.tenant, detail)
         transaction.on_commit(_copy_to_bucket)
     return row
@@ -118,13 +124,10 @@ def is_of_metrics(row: ProfileDeletion) -> bool:
     return names_metrics(matchers_from_json(_matchers(row.selector)))
 
 
-def dated_deletions(tenant: str, start_ns: int, end_ns: int) -> list[tuple[int, Deletion]]:
-    """Return the deletions in a time range.
-
-    Each deletion comes with the time (Unix milliseconds) at which compaction starts to apply it.
-    """
+def positioned_deletions(tenant: str, start_ns: int, end_ns: int) -> PositionedDeletions:
+    """Return the deletions in a time range with their positions, see :mod:`.deletion_watermarks`."""
     rows = _in_range(tenant, start_ns, end_ns).values_list("created_ms", "selector", "start_ns", "end_ns")
-    return [(created_ms + COMMIT_MS, Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
+    return [(position_of(created_ms), Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
 
 
 def reopen_deletions(ranges: Sequence[tuple[str, int, int]]) -> None:

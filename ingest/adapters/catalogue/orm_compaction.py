@@ -10,7 +10,17 @@ from django.conf import settings
 from django.db import connection, transaction
 from django.db.models import F, Max, Min, Q, QuerySet
 
-from ingest.adapters.catalogue.deletion_records import COMMIT_MS, deletions_in, is_of_metrics, metric_deletions_in
+from ingest.adapters.catalogue.deletion_records import (
+    deletions_in,
+    is_of_metrics,
+    metric_deletions_in,
+    positioned_deletions,
+)
+from ingest.adapters.catalogue.deletion_watermarks import (
+    lock_watermarks,
+    position_of,
+    watermark_of,
+)
 from ingest.adapters.catalogue.orm_catalogue import block_columns
 from ingest.adapters.catalogue.orm_metrics import metric_columns
 from ingest.adapters.catalogue.orm_rollups import stale_rollups, swap_rollups
@@ -105,7 +115,7 @@ class OrmCompaction:
         now_ms = self.now_ns() // NS_PER_MS
         found: dict[str, dict[str, CompactionCandidate]] = {}
         with database(CompactionDatabaseError):
-            every = ProfileDeletion.objects.filter(removed_ms=0, created_ms__lte=now_ms - COMMIT_MS)
+            every = ProfileDeletion.objects.filter(removed_ms=0)
             waiting = [one for one in every if not self._of_metrics or is_of_metrics(one)]
             jobs = CompactionJob.objects.values_list("sources", flat=True) if waiting else []
             busy = {ulid for sources in jobs for ulid in sources}
@@ -142,9 +152,8 @@ class OrmCompaction:
 
         Returns a copy of the job's claim without those blocks.
         """
-        with database(CompactionDatabaseError):
-            for records in (self._records, RollupRecord):
-                records.objects.filter(ulid__in=untouched).update(deletions_ms=claim.deletions_ms)
+        with database(CompactionDatabaseError), transaction.atomic():
+            self._record_deletions(claim, untouched)
         return replace(claim, sources=tuple(ulid for ulid in claim.sources if ulid not in untouched))
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
@@ -208,7 +217,6 @@ class OrmCompaction:
                 tuple(row.sources),
                 row.size_bytes,
                 self._deletions(row.tenant, times["first"], times["last"] + 1),
-                now_ms,
                 row.is_rewrite,
                 self._neighbours(row),
             )
@@ -240,7 +248,6 @@ class OrmCompaction:
             "state": BlockState.PENDING,
             "state_since_ms": self.now_ns() // NS_PER_MS,
             "is_superseded": True,
-            "deletions_ms": claim.deletions_ms,
         }
         with database(CompactionDatabaseError):
             self._records.objects.bulk_create(
@@ -253,6 +260,7 @@ class OrmCompaction:
         """
         since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
+            self._record_deletions(claim, [block.ulid for block in outputs])
             if not _held(claim).delete()[0]:
                 raise StaleJobError("Another worker has claimed the job.")
             replaced = step(BlockState.KEPT, RetentionAction.REPLACE)
@@ -322,6 +330,19 @@ class OrmCompaction:
         with database(CompactionDatabaseError):
             quarantined = CompactionJob.objects.filter(state=JobState.ASIDE)
             return int((quarantined if job is None else quarantined.filter(id=job)).delete()[0])
+
+    def _record_deletions(self, claim: Claim, ulids: Sequence[str]) -> None:
+        """Record that these blocks and their roll-ups reflect the claim's deletions. Needs a transaction."""
+        if not claim.deletions:
+            return
+        lock_watermarks()
+        for block in self._records.objects.filter(ulid__in=ulids):
+            extent = block.tenant, block.min_time_ns, block.max_time_ns + 1
+            relevant = set(self._deletions(*extent))
+            overlapping = [(position, one) for position, one in positioned_deletions(*extent) if one in relevant]
+            watermark = watermark_of(overlapping, set(claim.deletions))
+            for records in (self._records, RollupRecord):
+                records.objects.filter(ulid=block.ulid).update(deletions_ms=watermark)
 
     def _lease_ms(self) -> int:
         return self.now_ns() // NS_PER_MS + LEASE_SECONDS * 1000
@@ -404,7 +425,7 @@ def _may_hold(records: type[BlockRecord] | type[MetricBlockRecord], deletion: Pr
         tenant=deletion.tenant,
         max_time_ns__gte=deletion.start_ns,
         min_time_ns__lt=deletion.end_ns,
-        deletions_ms__lt=deletion.created_ms + COMMIT_MS,
+        deletions_ms__lt=position_of(deletion.created_ms),
     ).exclude(state=BlockState.GONE)
 
 

@@ -8,7 +8,10 @@ from dataclasses import replace
 from django.conf import settings
 from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet
 
-from ingest.adapters.catalogue.deletion_records import dated_deletions
+from ingest.adapters.catalogue.deletion_records import positioned_deletions
+from ingest.adapters.catalogue.deletion_watermarks import (
+    unapplied,
+)
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
@@ -23,7 +26,6 @@ from ingest.querier.rollups import StoredFlameGraphs
 from ingest.querier.types import UnavailableError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
-from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
@@ -43,7 +45,6 @@ class OrmRollups(GuardedReader):
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         """Add a block's roll-up as PENDING. `sizes` maps file names to bytes."""
         with database(CompactionDatabaseError):
-            applied = BlockRecord.objects.filter(ulid=block.ulid).values_list("deletions_ms", flat=True)
             RollupRecord.objects.create(
                 ulid=block.ulid,
                 tenant=block.tenant,
@@ -52,7 +53,6 @@ class OrmRollups(GuardedReader):
                 max_time_ns=block.max_time_ns,
                 size_bytes=sizes[FUNCTIONS_1H],
                 flamegraphs_bytes=sizes[FLAMEGRAPHS_1H],
-                deletions_ms=applied.first() or 0,
                 gauge_version=GAUGE_VERSION if has_gauges else None,
                 state=BlockState.PENDING,
                 state_since_ms=database_now_ns() // NS_PER_MS,
@@ -65,14 +65,14 @@ class OrmRollups(GuardedReader):
         with database(UnavailableError):
             self._guard.check()
             found = list(rows)
-            deletions = dated_deletions(tenant, start_ns, end_ns) if found else []
+            deletions = positioned_deletions(tenant, start_ns, end_ns) if found else []
         return [
             StoredRollup(
                 block_key(row.prefix, row.ulid, FUNCTIONS_1H),
                 row.size_bytes,
                 row.min_time_ns,
                 row.max_time_ns,
-                _unapplied(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
+                unapplied(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
             )
             for row in found
         ]
@@ -84,7 +84,7 @@ class OrmRollups(GuardedReader):
         with database(UnavailableError):
             found = rows_of(_FLAMEGRAPHS, tenant, start_ns, end_ns)
             has_all = all(state == BlockState.KEPT for *_, state in found)
-            deletions = [] if has_all else dated_deletions(tenant, start_ns, end_ns)
+            deletions = [] if has_all else positioned_deletions(tenant, start_ns, end_ns)
         return [
             StoredFlameGraphs(
                 ulid,
@@ -93,9 +93,9 @@ class OrmRollups(GuardedReader):
                 state == BlockState.KEPT,
                 block_key(prefix, ulid, COSTS),
                 (first_ns, last_ns),
-                _unapplied(deletions, applied_ms, first_ns, last_ns),
+                unapplied(deletions, watermark, first_ns, last_ns),
             )
-            for ulid, prefix, size_bytes, applied_ms, first_ns, last_ns, state in found
+            for ulid, prefix, size_bytes, watermark, first_ns, last_ns, state in found
         ]
 
     def first_ns(self, tenant: str) -> int | None:
@@ -114,16 +114,6 @@ class OrmRollups(GuardedReader):
         rows = _in_range(BlockRecord.objects, tenant, start_ns, end_ns).filter(~Exists(has_one))
         with database(UnavailableError):
             return list(rows.values_list("min_time_ns", "max_time_ns"))
-
-
-def _unapplied(
-    deletions: Sequence[tuple[int, Deletion]], applied_ms: int, first_ns: int, last_ns: int
-) -> tuple[Deletion, ...]:
-    """Return the deletions that overlap a roll-up's time range and may not be reflected in the roll-up.
-
-    ``applied_ms`` is the time at which compaction applied deletions to the roll-up.
-    """
-    return tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns))
 
 
 def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySet:

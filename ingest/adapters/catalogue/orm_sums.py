@@ -7,7 +7,10 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 from django.db.models import Sum
 
-from ingest.adapters.catalogue.deletion_records import dated_deletions
+from ingest.adapters.catalogue.deletion_records import positioned_deletions
+from ingest.adapters.catalogue.deletion_watermarks import (
+    unapplied,
+)
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
@@ -42,12 +45,10 @@ class OrmSums(GuardedReader):
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockSpan]:
         with database(UnavailableError):
             self._guard.check()
-            deletions, rows = dated_deletions(tenant, start_ns, end_ns), rows_of(_BLOCKS, tenant, start_ns, end_ns)
+            deletions, rows = positioned_deletions(tenant, start_ns, end_ns), rows_of(_BLOCKS, tenant, start_ns, end_ns)
         blocks = []
-        for ulid, prefix, first_ns, last_ns, count, size_bytes, level, applied_ms in rows:
-            is_pending = any(
-                applied_ms < at_ms and deletion.overlaps(first_ns, last_ns) for at_ms, deletion in deletions
-            )
+        for ulid, prefix, first_ns, last_ns, count, size_bytes, level, watermark in rows:
+            is_pending = bool(unapplied(deletions, watermark, first_ns, last_ns))
             blocks.append(BlockSpan(ulid, prefix, first_ns, last_ns, count, size_bytes, level > 1, is_pending))
         return blocks
 

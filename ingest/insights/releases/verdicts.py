@@ -1,7 +1,7 @@
 """Stores the verdict on each release, so that pages, reports and the webhook agree and do not compare it again.
 
 The worker's check stores a verdict whenever it compares a release. If that is missing or outdated, for example after
-an upgrade or a deletion, the first reader stores one.
+an upgrade, a deletion or late profiles, the first reader stores one.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
-from ingest.querier.types import Selection
+from ingest.querier.types import QueryResult, Selection
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Smallest change that is reported, as a share of the service's CPU time.
@@ -27,6 +27,8 @@ SMALLEST_CHANGE: Final = 0.01
 _MIN_AGE_MS, _MAX_AGE_MS = 10 * MS_PER_MINUTE, 3 * MS_PER_HOUR
 #: A verdict is outdated once the release is this many times as old. The worker renews it at twice the age.
 _OUTDATED_FACTOR: Final = 3
+#: Profiles from this long before a comparison are normally still on their way. Their arrival outdates no verdict.
+_DELIVERY_MS: Final = 2 * MS_PER_MINUTE
 
 
 class ReleaseVerdict(msgspec.Struct, frozen=True):
@@ -38,6 +40,9 @@ class ReleaseVerdict(msgspec.Struct, frozen=True):
     judged_ms: int  #: when the comparison began
     comparison: Comparison
     handlers: frozenset[Handler]  #: those with calls in the release; the verdict says nothing about others
+    # Both are counted before the comparison, so that a change during it outdates the verdict too.
+    profiles: int | None = None  #: of the service in the range; None if an earlier release stored the verdict
+    deletions: int = 0  #: see :meth:`VerdictStore.count_deletions`
 
     def sides(self, before: Selection, after: Selection) -> tuple[Selection, Selection]:
         """Return the two releases in the verdict's range."""
@@ -49,6 +54,9 @@ class VerdictStore(Protocol):
 
     def get(self, before: Selection, after: Selection) -> ReleaseVerdict | None:
         """Return the verdict, unless profiles in it may have been deleted since."""
+
+    def count_deletions(self, sel: Selection) -> int:
+        """Return how many deletions may affect the selection's service and range. The number never decreases."""
 
     def put(self, before: Selection, after: Selection, verdict: ReleaseVerdict) -> None: ...
 
@@ -70,7 +78,10 @@ class ReleaseVerdicts:
         is_current = age_ms <= _OUTDATED_FACTOR * (verdict.judged_ms - verdict.first_seen_ms)
         is_same_deploy = first_seen_ms is None or verdict.start_ms <= first_seen_ms <= verdict.end_ms
         is_readable = self.querier.reads_all_of(verdict.sides(before, after)[0])
-        return verdict if is_current and is_same_deploy and is_readable else None
+        if not (is_current and is_same_deploy and is_readable):
+            return None
+        profiles = self._count_profiles(*verdict.sides(before, after), verdict.judged_ms)
+        return verdict if profiles.value == verdict.profiles else None
 
     def current(self, before: Selection, after: Selection, first_seen_ms: int | None) -> ReleaseVerdict | None:
         """Return the stored verdict, or else judge the release's first hours. None if there is no verdict on those."""
@@ -84,6 +95,8 @@ class ReleaseVerdicts:
     def judge(self, before: Selection, after: Selection, first_seen_ms: int) -> ReleaseVerdict | None:
         """Compare the releases in their common range, and store the verdict if there is one."""
         log, judged_ms = QueryLog(), self.now_ms()
+        deletions = self.store.count_deletions(after)
+        profiles = log.value(self._count_profiles(before, after, judged_ms))
         comparison = log.value(self.comparer.compare(before, after, SMALLEST_CHANGE))
         if comparison.verdict is ComparisonVerdict.UNSURE:
             return None
@@ -93,9 +106,18 @@ class ReleaseVerdicts:
             handlers = frozenset(filter(None, (handler_of(dict(labels)) for labels in log.value(calls).groups)))
         if not log.result(None).sources.complete:
             return None
-        verdict = ReleaseVerdict(first_seen_ms, after.start_ms, after.end_ms, judged_ms, comparison, handlers)
+        verdict = ReleaseVerdict(
+            first_seen_ms, after.start_ms, after.end_ms, judged_ms, comparison, handlers, profiles, deletions
+        )
         self.store.put(before, after, verdict)
         return verdict
+
+    def _count_profiles(self, before: Selection, after: Selection, judged_ms: int) -> QueryResult[int]:
+        """Count the profiles of both releases that were due at ``judged_ms``, with one query that reads no stacks."""
+        common = tuple(matcher for matcher in after.matchers if matcher in before.matchers)
+        end_ms = max(after.start_ms, min(after.end_ms, judged_ms - _DELIVERY_MS))
+        totals = self.querier.totals(replace(after, matchers=common, end_ms=end_ms), end_ms - after.start_ms + 1, ())
+        return QueryResult(totals.profiles, totals.sources, totals.profiles)
 
 
 def _within(before: Selection, after: Selection, start_ms: int, end_ms: int) -> tuple[Selection, Selection]:

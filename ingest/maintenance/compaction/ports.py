@@ -26,7 +26,6 @@ class Claim:
     sources: tuple[str, ...]
     size_bytes: int
     deletions: tuple[Deletion, ...] = ()  #: deletions in the time range of the sources
-    deletions_ms: int = 0  #: when the deletions were read, by the database's clock
     is_rewrite: bool = False  #: planned only to apply deletions
     neighbours: tuple[str, ...] = ()  #: compacted blocks outside the job that overlap its level-1 sources in time
 

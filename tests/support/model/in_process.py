@@ -20,7 +20,7 @@ import pytest
 from django.conf import settings
 from django.test import Client, override_settings
 
-from ingest.adapters.catalogue.deletion_records import COMMIT_MS, new_deletion, save_deletion
+from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.tenants import tenant_records
@@ -31,6 +31,7 @@ from ingest.distributor.push import Distributor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.maintenance.sums import plan as sum_plan
+from ingest.maintenance.sums.service import GRACE_MS
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
@@ -193,7 +194,7 @@ class InProcessDeployment:
 
     def wait_until_due(self, time_ms: int) -> None:
         upload_ms = round(1000 * settings.INGEST.upload_seconds)
-        self.advance_to(max(self.now_ms + COMMIT_MS, time_ms + 2 * HOUR_MS + upload_ms))
+        self.advance_to(max(self.now_ms + GRACE_MS, time_ms + 2 * HOUR_MS + upload_ms))
 
     def expire(self, before_ms: int) -> None:
         period_ns = (self.now_ms - before_ms) * _NS_PER_MS

@@ -64,6 +64,12 @@ class Scene:
     def reads_all_of(self, sel):
         return True
 
+    def totals(self, sel, step_ms, group_by):
+        return QueryResult(None, SourceReport(), 100)
+
+    def count_deletions(self, sel):
+        return 0
+
     def get(self, before, after):
         return self.stored
 
