@@ -32,6 +32,8 @@ from ingest.time_units import MS_PER_SECOND
 _MIN_STEP_MS: Final = 5 * MS_PER_SECOND
 #: Read around the CPU profiles, because an upload with calls has no CPU profile if no sample fell into it.
 _MARGIN_MS: Final = 60 * MS_PER_SECOND
+#: Steps of the timeline that finds when a gauge has a value.
+_SEARCH_STEPS: Final = 1000
 
 
 class Comparer(Protocol):
@@ -63,7 +65,6 @@ class PerCallComparer:
             narrowed = [self._narrowed(sel, log) for sel in sides]
             if narrowed != sides:
                 retried = self._functions.compare(narrowed[0], narrowed[1], smallest_change)
-                # Narrowing changes a gauge's averages, so it must gain a verdict.
                 by_function = by_function if retried.value.verdict is ComparisonVerdict.UNSURE else retried
         if is_cpu_time and (ratio := self._run_ratio(by_function.value, sides, log)) is not None:
             by_function = self._functions.compare(sides[0], sides[1], smallest_change, run_ratio=ratio)
@@ -111,13 +112,31 @@ class PerCallComparer:
     def _narrowed(self, sel: Selection, log: QueryLog) -> Selection:
         """Narrow a range to the time around its profiles, so that a short run in a long range has several steps."""
         start_ms, end_ms = self._querier.bounds(sel)
-        filled = log.value(with_profiles(self._querier, sel))
+        filled = self._covered(sel, log) if sel.is_gauge else log.value(with_profiles(self._querier, sel))
         margin_ms = max(_MARGIN_MS, (STEPS * _MIN_STEP_MS - (filled.end_ms - filled.start_ms)) // 2)
         last_ms = min(end_ms, filled.end_ms + margin_ms)
         if last_ms < end_ms:  # a script's run is counted at its end, which may be long after its last CPU sample
             later = replace(sel, profile_type=RUNS, start_ms=last_ms, end_ms=end_ms)
             last_ms += int(log.value(self._querier.totals(later, 1, ())).step.max(initial=0))
         return replace(sel, start_ms=max(start_ms, filled.start_ms - margin_ms), end_ms=last_ms)
+
+    def _covered(self, sel: Selection, log: QueryLog) -> Selection:
+        """Narrow a gauge's range to the time in which it has a value, which leaves its averages unchanged.
+
+        That time may begin before the first profile in the range, and ends long after the last one if they are sparse.
+        """
+        start_ms, end_ms = self._querier.bounds(sel)
+        step_ms = max(1, (end_ms - start_ms) // _SEARCH_STEPS)
+        lines = log.value(self._querier.select_series(sel, step_ms, (), None, True))
+        if not lines:
+            return replace(sel, start_ms=start_ms, end_ms=end_ms)
+        # A point covers the step before its timestamp. The step after the last point may be covered in part.
+        times_ms = lines[0].timestamps_ms
+        covered = replace(
+            sel, start_ms=max(start_ms, times_ms[0] - step_ms), end_ms=min(end_ms, times_ms[-1] + step_ms)
+        )
+        is_coarse = step_ms > _MIN_STEP_MS and covered.end_ms - covered.start_ms < STEPS * step_ms
+        return self._covered(covered, log) if is_coarse else covered
 
     def _call_comparer(self, sides: Sequence[Selection], log: QueryLog, packages: Packages) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""

@@ -79,3 +79,21 @@ def test_the_gate_fails_on_the_growth_of_a_short_run_in_a_long_range(limit: Limi
 
     assert (result["verdict"], result["memory"]["points"]) == ("slower", pytest.approx(35, abs=12))
     assert bool(limit.exceeded(result)) is fails
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_the_average_of_a_side_is_that_of_its_flame_graph_in_any_range(seed: int) -> None:
+    rng, tenant = random.Random(seed), Tenant()
+    interval = rng.choice([0.25, 5, 20])
+    for number in range(12):
+        for release in (1, 2):
+            stacks = {"main;load": rng.randint(99, 101) * MIB, "main;remember": 10 * release * (number + 1) * MIB}
+            tenant.add(HEAP, 600 - (number + rng.random() / 10) * interval, stacks, seconds=0, version=str(release))
+    querier, start_ms = tenant.querier(), NOW_MS - rng.randrange(3 * 24 * 60 * MINUTE_MS, 7 * 24 * 60 * MINUTE_MS)
+    left, right = (Selection((TENANT,), (Matcher("version", "=", name),), HEAP, start_ms, NOW_MS) for name in "12")
+    comparer = PerCallComparer(querier, CallReader(querier, lambda _: LoadedSeries(), lambda _: Limits()))
+
+    comparison = comparer.compare(left, right, 0.01).value
+
+    assert comparison.verdict != "unsure"
+    assert comparison.right.total == pytest.approx(querier.merge_stacktraces(right, 0).value.total, rel=1e-6)
