@@ -8,10 +8,12 @@ from contextlib import suppress
 import redis
 from django.conf import settings
 
+from ingest.adapters.catalogue.orm_derived import OrmDerived
 from ingest.adapters.catalogue.orm_verification import OrmVerification, described
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
 from ingest.maintenance.retention.plan import StateDelays
+from ingest.maintenance.verification.derived import DerivedVerifier
 from ingest.maintenance.verification.service import Verifier
 from ingest.wiring import installation, processes
 
@@ -30,6 +32,11 @@ def get_verifier(is_thorough: bool) -> Verifier:
         held_ns=round(config.held_seconds * 1e9),
     )
     return Verifier(OrmVerification(), blocks_bucket(), waits, described, is_thorough)
+
+
+def get_derived_verifier(is_thorough: bool) -> DerivedVerifier:
+    """Return a verifier of sums and roll-ups."""
+    return DerivedVerifier(OrmDerived(), blocks_bucket(), is_thorough)
 
 
 def report_damage(reasons: Mapping[str, str]) -> None:

@@ -40,7 +40,7 @@ class OrmSums(GuardedReader):
 
     def manifests(self, tenant: str, days: range) -> Mapping[int, Manifest]:
         with database(UnavailableError):
-            return {day: _decoded(data) for day, data in rows_of(_MANIFESTS, tenant, days.start, days.stop)}
+            return {day: decode_manifest(data) for day, data in rows_of(_MANIFESTS, tenant, days.start, days.stop)}
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockSpan]:
         with database(UnavailableError):
@@ -84,10 +84,10 @@ class OrmSums(GuardedReader):
 
 
 def _stored(row: SumRecord) -> StoredDay:
-    return StoredDay(_decoded(row.manifest), row.lease_ms, row.is_suspect)
+    return StoredDay(decode_manifest(row.manifest), row.lease_ms, row.is_suspect)
 
 
-def _decoded(data: bytes) -> Manifest:
+def decode_manifest(data: bytes) -> Manifest:
     """A manifest that this release cannot read counts as empty, so its day is summed again."""
     try:
         return _decoder.decode(data)

@@ -8,10 +8,9 @@ import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 
-import pyarrow as pa
-import pyarrow.parquet as pq
 import xxhash
 
+from ingest.maintenance.verification.check_parquet import verify_parquet
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.meta import META_FILE
@@ -30,17 +29,6 @@ def matches(path: Path, expected: str) -> bool:
         return checksum(path) == expected
     except OSError:
         return False
-
-
-def verify_parquet(path: Path) -> None:
-    """Read every page of a Parquet file, a row group at a time. Raises ValueError if it is damaged."""
-    try:
-        with pq.ParquetFile(path, page_checksum_verification=True) as file:
-            rows = sum(file.read_row_group(group, use_threads=False).num_rows for group in range(file.num_row_groups))
-            if rows != file.metadata.num_rows:
-                raise ValueError(f"the file has {rows} rows instead of {file.metadata.num_rows}")
-    except (pa.ArrowException, OSError) as error:
-        raise ValueError(" ".join(str(error).split())) from error
 
 
 def verify_block(directory: Path) -> Mapping[str, str]:

@@ -19,11 +19,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from ingest.maintenance.backup.checksums import checksum, matches, verify_block, verify_parquet
+from ingest.maintenance.backup.checksums import checksum, matches, verify_block
+from ingest.maintenance.verification.check_parquet import verify_parquet
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.storage.sums.manifest import is_sum_block
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -146,7 +148,8 @@ class MirrorUpdate:
         if not (is_readable.get(folder) or META_FILE in names):
             # The files of an unfinished upload or of a quarantined block need not be valid.
             is_block = folder in is_readable or QUARANTINE_FILE in names
-            return _merged(self._copy_object(_key(folder, name), may_be_damaged=is_block) for name in names)
+            may_be_damaged = is_block or _is_derived(folder, is_readable)
+            return _merged(self._copy_object(_key(folder, name), may_be_damaged) for name in names)
         try:
             checksums = self._verified[folder] = self._verified.get(folder) or self._copy_block(folder)
         except ObjectNotFoundError as error:
@@ -273,6 +276,13 @@ def _run(work: Callable[[Item], Result], items: Sequence[Item], progress: Progre
         return [future.result() for future in futures]
     finally:
         threads.shutdown(cancel_futures=True)
+
+
+def _is_derived(folder: str, is_readable: Mapping[str, bool]) -> bool:
+    """Return whether a folder can be computed again. A roll-up whose block has expired cannot."""
+    tenant, separator, ulid = folder.partition("/rollups/")
+    is_rollup_of_block = bool(separator) and f"{tenant}/{ulid}" in is_readable
+    return is_rollup_of_block or is_sum_block(folder)
 
 
 def _merged(parts: Iterable[ObjectIndex]) -> ObjectIndex:

@@ -17,6 +17,7 @@ from ingest.maintenance.backup.manifest import Manifest
 from ingest.maintenance.backup.objects import ObjectStore, Progress, upload_objects
 from ingest.operations.identity import DELETIONS_FOLDER, GRANTS_KEY, METADATA_FOLDER, RESTORE_MARK, BucketIdentity
 from ingest.storage.files.bucket import Bucket
+from ingest.storage.sums.manifest import is_sum_block
 
 #: Content of the mark if all objects in the bucket come from this restore, so that a repetition can skip them.
 _BUCKET_WAS_EMPTY: Final = "The bucket was empty.\n"
@@ -194,7 +195,7 @@ def _locate_objects(
         for key, path in located.items()
         if path is not None and (key in deletions or key.rpartition("/")[0] not in damaged)
     }
-    return files, sorted(damaged)
+    return files, sorted(folder for folder in damaged if not is_sum_block(folder))  # sums are computed again
 
 
 def _replace_database(chosen: RestoreResult, target: RestoreTarget) -> None:

@@ -16,6 +16,8 @@ class BlockProblemKind(StrEnum):
     UNLISTED = "unlisted"
     UNFINISHED = "unfinished"
     OVERDUE = "overdue"
+    DERIVED = "derived"
+    HISTORY = "history"
 
 
 ADVICE: Mapping[BlockProblemKind, str] = {
@@ -39,6 +41,11 @@ ADVICE: Mapping[BlockProblemKind, str] = {
     BlockProblemKind.OVERDUE: (
         "Check that Celery beat and a general worker are running, and look for `retention_left_something` "
         "in their logs."
+    ),
+    BlockProblemKind.DERIVED: "No profile is lost. The next compaction run computes these files again.",
+    BlockProblemKind.HISTORY: (
+        "The profiles of this roll-up have expired. Restore its folder from a backup. If there is no backup, delete "
+        "the folder and run `catalogue rebuild`."
     ),
 }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from itertools import chain
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
@@ -14,18 +15,19 @@ from ingest.maintenance.verification.findings import BlockProblem, BlockProblemK
 from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, quantity
-from ingest.wiring.verification import get_verifier, report_damage
+from ingest.wiring.verification import get_derived_verifier, get_verifier, report_damage
 
 #: Exit codes: problems were found; verification could not be completed.
 _FOUND, _NOT_DONE = 1, 2
 
 
 class Command(BaseCommand):
-    """Verifies the bucket and the catalogue. Changes nothing."""
+    """Verifies the bucket and the catalogue."""
 
     help = (
         "Compare the bucket with the catalogue, check the checksums and counts of every block, and look for "
-        "leftover files. Changes nothing. The exit code is 0 if everything is intact, 1 if there are "
+        "leftover files. Changes no file, but has a worker compute damaged sums and roll-ups again. "
+        "The exit code is 0 if everything is intact, 1 if there are "
         "findings, and 2 if the bucket or the database cannot be read."
     )
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
@@ -42,7 +44,8 @@ class Command(BaseCommand):
         found: list[BlockProblem] = []
         try:
             verifier = get_verifier(is_thorough=not options["quick"])
-            for finding in verifier.findings():
+            derived = get_derived_verifier(is_thorough=not options["quick"])
+            for finding in chain(verifier.findings(), derived.findings()):
                 found.append(finding)
                 if not options["json"]:
                     self.stdout.write(

@@ -110,3 +110,8 @@ def hours_of(min_time_ns: int, max_time_ns: int) -> range:
 def sums_folder(tenant: str, day: int) -> str:
     """Return the bucket prefix of a day's sum blocks."""
     return f"{escape_component(tenant)}/sums/{day}"
+
+
+def is_sum_block(folder: str) -> bool:
+    """Return whether a folder of the bucket is below a :func:`sums_folder`."""
+    return folder.partition("/")[2].startswith("sums/")

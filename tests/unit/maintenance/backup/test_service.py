@@ -363,3 +363,13 @@ def test_the_database_alone_is_restored_only_beside_its_bucket(scene: Scene) -> 
             restore_database(scene.folder, target, other, aside)
     restore_database(scene.folder, target, BucketIdentity("bucket", "new", 1), aside)
     assert (scene.database.word, aside.read_text()) == ("one", "two")
+
+
+def test_damaged_sums_and_rollups_of_stored_blocks_fail_no_backup_or_restore(scene: Scene) -> None:
+    sums = f"team-a/sums/20000/{'0' * 26}/profiles.parquet"
+    scene.bucket.objects |= {sums: b"cut", f"team-a/rollups/{scene.blocks[0].name}/costs.parquet": b"cut"}
+    assert not scene.back_up().objects.problems
+
+    (scene.folder / "bucket" / sums).unlink()
+    del scene.bucket.objects[sums]
+    assert scene.restored() == scene.state()
