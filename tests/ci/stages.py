@@ -112,7 +112,10 @@ STAGES = (
         "deployment",
         (
             *_below("tests/integration", "package/test_installation.py s3 up"),
-            *_below("tests/integration/cluster", "test_deployment_restarts.py test_pgbouncer.py test_runbook.py"),
+            *_below(
+                "tests/integration/cluster",
+                "test_database_failover.py test_deployment_restarts.py test_pgbouncer.py test_runbook.py",
+            ),
         ),
         minutes=15,
         ignores=(*_PROSE, "docs/tutorial.md"),

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from ingest.maintenance.sums import builder
-from tests.support.model.in_process import in_process
+from ingest.wiring import compaction
+from tests.support.model.in_process import in_process, merger_by_service
 from tests.support.model.scenario import Scenario
 from tests.support.model.workload import DAY_MS, MINUTE_MS
 
@@ -43,6 +44,8 @@ READERS = (
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed: int, monkeypatch) -> None:
     monkeypatch.setattr(builder, "MIN_STEP_ROWS", 1)
+    if seed % 2:
+        monkeypatch.setattr(compaction, "get_merger", merger_by_service)
     with in_process(tmp_path, START_MS) as deployment:
         scenario = Scenario(deployment, seed, START_MS)
         readers, history = scenario.readers, []

@@ -1,6 +1,6 @@
 """Runs the scenario of the model test against real processes: ``make model ARGS="--seed 7 --episodes 3"``.
 
-An episode takes several minutes, because it waits for real deletions and retention. Exits with 1 on a difference.
+An episode takes several minutes, because it waits for real retention. Exits with 1 on a difference.
 """
 
 from __future__ import annotations
@@ -9,10 +9,12 @@ import argparse
 import json
 import random
 import shutil
+import sqlite3
 import sys
 import tempfile
 import time
 from collections.abc import Mapping
+from contextlib import AbstractContextManager, closing, nullcontext
 from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlencode
@@ -34,8 +36,6 @@ _SETTINGS = {
     "PHLARE_RETENTION_INTERVAL_SECONDS": "5",
 }
 _TENANT = "anonymous"
-#: Compaction applies a deletion once it is a minute old.
-_DELETION_SECONDS = 61
 _PATIENCE_SECONDS = 300
 
 
@@ -45,7 +45,7 @@ class RealDeployment:
     def __init__(self, cluster: Cluster) -> None:
         self.bucket = cluster.data_dir / "bucket"
         self._cluster = cluster
-        self._deletions_due_seconds = 0.0
+        self._replica = sqlite3.connect(":memory:")
 
     def get(self, path: str, parameters: Mapping[str, object]) -> bytes:
         return self._request("GET", f"{path}?{urlencode(parameters)}")
@@ -55,7 +55,6 @@ class RealDeployment:
 
     def delete(self, deletion: Query) -> None:
         self._admin("deletions", {"query": deletion.selector, "from": deletion.first_ms, "until": deletion.last_ms})
-        self._deletions_due_seconds = time.monotonic() + _DELETION_SECONDS
 
     def advance_to(self, time_ms: int) -> None:
         assert time_ms < 1000 * time.time()
@@ -80,13 +79,29 @@ class RealDeployment:
         assert all(": done" in line for line in output.splitlines()), output
 
     def wait_until_due(self, time_ms: int) -> None:
-        time.sleep(max(0.0, self._deletions_due_seconds - time.monotonic()))
+        self.advance_to(time_ms)
 
     def expire(self, before_ms: int) -> None:
         period_seconds = round(time.time() - before_ms / 1000)
         self._cluster.manage("tenant", "set", _TENANT, "retention-period", f"{period_seconds}s", "--yes")
         wait_for(lambda: not self._has_blocks_before(before_ms), _PATIENCE_SECONDS, "retention deletes the blocks")
         self._cluster.manage("tenant", "set", _TENANT, "retention-period", "default", "--yes")
+
+    def copy_database(self) -> None:
+        with self._database() as primary:
+            primary.backup(self._replica)
+
+    def fail_over(self) -> None:
+        recoveries = self._cluster.log().count("database_recovered")
+        with self._database() as primary:
+            self._replica.backup(primary)
+        wait_for(lambda: self._cluster.log().count("database_recovered") > recoveries, _PATIENCE_SECONDS, "a recovery")
+
+    def clock_ahead(self, lead_ms: int) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    def _database(self) -> closing[sqlite3.Connection]:
+        return closing(sqlite3.connect(self._cluster.data_dir / "phlareweb.sqlite3", timeout=_PATIENCE_SECONDS))
 
     def _has_blocks_before(self, time_ms: int) -> bool:
         try:

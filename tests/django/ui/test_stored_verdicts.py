@@ -100,3 +100,21 @@ def test_a_deletion_hides_the_verdict_at_once_and_retention_removes_it(shop: InP
     shop.delete(Query("", (Condition("route", "=", "/cart"),), START_MS, shop.now_ms))
     assert "/cart" not in page(shop, tab="releases", baseline="1.4")
     assert not remains()
+
+
+@pytest.mark.parametrize(("version", "seconds"), [("1.4", (300, 400)), ("1.5", (1000, 1100))])
+def test_late_profiles_outdate_a_verdict_but_punctual_ones_do_not(shop: InProcessDeployment, version, seconds) -> None:
+    page(shop, verdicts=1)
+    push(shop, Traffic(START_MS).run((1760, 1800), [AFTER], version="1.5", pod="punctual").profiles)
+    assert "compare…" not in page(shop)
+    push(shop, Traffic(START_MS).run(seconds, [SEARCH], version=version, pod="late").profiles)
+    assert "compare…" in page(shop)
+
+
+def test_a_deletion_removes_a_verdict_from_before_the_clock_was_set_back(shop: InProcessDeployment) -> None:
+    with shop.clock_ahead(10 * MINUTE_MS):
+        page(shop, verdicts=1)
+    assert VerdictRecord.objects.exists()
+    shop.delete(Query("", (Condition("route", "=", "/cart"),), START_MS, shop.now_ms))
+    verdict_records.delete_expired(lambda _: periods_of(Limits()), shop.now_ms)
+    assert not VerdictRecord.objects.exists()

@@ -1,4 +1,4 @@
-"""A PostgreSQL with a low connection limit, behind a PgBouncer in transaction mode."""
+"""A PostgreSQL with a low connection limit, behind a PgBouncer in transaction mode, and one with a replica."""
 
 from __future__ import annotations
 
@@ -64,21 +64,64 @@ def _as_postgres() -> list[str]:
     return ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--"] if os.getuid() == 0 else []
 
 
-@contextmanager
-def running() -> Iterator[Databases]:
-    """Start both servers. They and their data are removed afterwards."""
+def _initialize() -> tuple[Path, Path]:
+    """Return the folder of the programs, and a temporary folder with a new cluster in ``data``."""
     programs = _programs()
     assert programs is not None
     folder = Path(tempfile.mkdtemp(prefix="postgresql-"))
     if os.getuid() == 0:
         user = pwd.getpwnam("postgres")
         os.chown(folder, user.pw_uid, user.pw_gid)
-    port, pooled_port = free_port(), free_port()
     subprocess.run(
         [*_as_postgres(), str(programs / "initdb"), "-D", str(folder / "data"), "--auth=trust", "-U", USER,
          "--no-sync", "-E", "UTF8", "--no-locale"],
         check=True, capture_output=True, cwd=folder,
     )  # fmt: skip
+    return programs, folder
+
+
+class ReplicatedDatabase:
+    """A primary, and a standby that takes over its port. Call :meth:`close` to remove both."""
+
+    def __init__(self) -> None:
+        self._programs, self._folder = _initialize()
+        self._port = free_port()
+        self.url = f"postgresql://{USER}@127.0.0.1:{self._port}/postgres"
+        self._start("data")
+
+    def replicate(self) -> None:
+        """Create the standby. It receives no later change, as if its replication had stalled."""
+        self._run("pg_basebackup", "-d", self.url, "-D", "standby", "--checkpoint=fast", "--no-sync")
+        (self._folder / "standby" / "standby.signal").touch()
+        shutil.chown(self._folder / "standby" / "standby.signal", self._folder.owner())
+
+    def fail_over(self) -> None:
+        """Crash the primary, and promote the standby."""
+        self._stop()
+        self._start("standby")
+        self._run("pg_ctl", "-D", "standby", "promote")
+
+    def close(self) -> None:
+        self._stop()
+        shutil.rmtree(self._folder)
+
+    def _start(self, name: str) -> None:
+        options = f"-h 127.0.0.1 -p {self._port} -c unix_socket_directories= -c fsync=off"
+        self._running = name
+        self._run("pg_ctl", "-D", name, "-l", "log", "-o", options, "start")
+
+    def _stop(self) -> None:
+        self._run("pg_ctl", "-D", self._running, "--mode=immediate", "stop")
+
+    def _run(self, program: str, *arguments: str) -> None:
+        subprocess.run([*_as_postgres(), str(self._programs / program), *arguments], check=True, cwd=self._folder)
+
+
+@contextmanager
+def running() -> Iterator[Databases]:
+    """Start both servers. They and their data are removed afterwards."""
+    programs, folder = _initialize()
+    port, pooled_port = free_port(), free_port()
     settings = folder / "pgbouncer.ini"
     settings.write_text(
         f"[databases]\n* = host=127.0.0.1 port={port} user={USER}\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
 
@@ -47,3 +48,12 @@ class Deployment(Protocol):
 
     def expire(self, before_ms: int) -> None:
         """Have retention delete the compacted blocks before a time."""
+
+    def copy_database(self) -> None:
+        """Bring the database's replica up to date. It receives no later change."""
+
+    def fail_over(self) -> None:
+        """Replace the database with its replica, and wait until queries succeed again."""
+
+    def clock_ahead(self, lead_ms: int) -> AbstractContextManager[None]:
+        """Set the clock ahead within a ``with`` block, if it can be set."""

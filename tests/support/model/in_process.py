@@ -18,10 +18,15 @@ from pathlib import Path
 
 import pytest
 from django.conf import settings
-from django.test import Client, override_settings
+from django.db.models import Model
+from django.test import Client, TestCase, override_settings
+from ulid import ULID
 
+from ingest import models
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
+from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_settings import TenantSettings
@@ -30,6 +35,7 @@ from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.maintenance.sums import plan as sum_plan
 from ingest.maintenance.sums.service import GRACE_MS
 from ingest.operations.types import Actor
@@ -51,15 +57,23 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.slices import joined, sliced
 from ingest.storage.block.shipper import ship_block
-from ingest.wiring import compaction, once, processes, retention
+from ingest.wiring import compaction, installation, once, processes, retention
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.reference import Query
-from tests.support.model.workload import DAY_MS, HOUR_MS
+from tests.support.model.workload import CPU, DAY_MS, HOUR_MS, SERVICES
 from tests.support.site.fakes import NoTenants
 
 _NS_PER_MS = 1_000_000
 _MIB = 1 << 20
 _LIMITS = Limits(reject_older_than_ns=0, max_query_lookback_ns=0, max_query_length_ns=0)
+_CATALOGUE_TABLES = (
+    models.InstallationRecord,
+    models.BlockRecord,
+    models.RollupRecord,
+    models.SumRecord,
+    models.CompactionJob,
+    models.ProfileDeletion,
+)
 
 
 class _Network:
@@ -135,6 +149,7 @@ class InProcessDeployment:
         self.network = _Network(BlockCache(blocks_bucket(), self.bucket, folder / "cache", 0))
         self._folder = folder
         self._client = Client()
+        self._replica: dict[type[Model], list[Model]] = {}
         self._ulids = (f"01{number:024d}" for number in itertools.count())
         for ingester in INGESTERS:
             self._start(ingester)
@@ -155,7 +170,8 @@ class InProcessDeployment:
         matchers = parse_selector(deletion.selector)
         assert isinstance(matchers, tuple)
         range_ns = deletion.first_ms * _NS_PER_MS, (deletion.last_ms + 1) * _NS_PER_MS
-        save_deletion(new_deletion(DEFAULT_TENANT, matchers, *range_ns), Actor("model", "test"))
+        with TestCase.captureOnCommitCallbacks(execute=True):
+            save_deletion(new_deletion(DEFAULT_TENANT, matchers, *range_ns), Actor("model", "test"))
 
     def advance_to(self, time_ms: int) -> None:
         self.now_ms = max(self.now_ms, time_ms)
@@ -168,7 +184,7 @@ class InProcessDeployment:
         for block in store.blocks.to_upload():
             prefix, metas = block.meta.folder, list[Mapping[str, object]]()
             ship_block(block.directory, blocks_bucket(), prefix, metas.append)
-            processes.get_catalogue().add_all([(meta, prefix) for meta in metas])
+            UploadRegister(processes.get_catalogue(), blocks_bucket()).add_all([(meta, prefix) for meta in metas])
             store.blocks.mark_uploaded(block.directory)
         if evict:
             store.evict(store.blocks.evictable(math.inf))
@@ -204,6 +220,29 @@ class InProcessDeployment:
         self._run_retention()
         settings.LIMITS = _LIMITS
 
+    def copy_database(self) -> None:
+        installation.synchronize()
+        self._replica = {table: list(table.objects.all()) for table in _CATALOGUE_TABLES}
+
+    def roll_back(self) -> None:
+        """Replace the database with its replica, after a web process has polled the bucket."""
+        processes.get_rollback_guard().observe(read_pairing(blocks_bucket()))
+        for table, rows in self._replica.items():
+            table.objects.all().delete()
+            table.objects.bulk_create(rows)
+
+    def fail_over(self) -> None:
+        self.roll_back()
+        assert self._client.get("/api/v1/flamegraph", {"query": CPU + "{}"}).status_code == 503
+        self.now_ms += 1
+        assert installation.synchronize().is_consistent
+
+    @contextmanager
+    def clock_ahead(self, lead_ms: int) -> Iterator[None]:
+        self.now_ms += lead_ms
+        yield
+        self.now_ms -= lead_ms
+
     def close(self) -> None:
         for store in self.network.stores.values():
             store.close()
@@ -226,6 +265,12 @@ class InProcessDeployment:
         store = IngesterStore(config, self.now_ns, lambda: next(self._ulids), 7, lambda _: 365 * DAY_MS * _NS_PER_MS)
         store.open()
         self.network.stores[ingester] = store
+
+
+def merger_by_service() -> BlockMerger:
+    """Return a merger that writes one block per service, so that an hour has several, as in a large tenant."""
+    rules = "\n".join(f'{{service_name="{service}"}} {days}d' for days, service in enumerate(SERVICES, start=100))
+    return BlockMerger(lambda: str(ULID()), lambda _: Limits(compactor_retention_rules=rules))
 
 
 @contextmanager
@@ -253,7 +298,16 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
         inbox = InboxBuffer(lambda: deployment.now_ms)
         # Components built by earlier tests use another bucket and clock. None makes the wiring build them again.
         stale = dict.fromkeys(
-            ["querier", "metrics_querier", "history", "native_names", "retention", "rollup_retention"]
+            [
+                "querier",
+                "metrics_querier",
+                "history",
+                "native_names",
+                "retention",
+                "rollup_retention",
+                "catalogue",
+                "rollback_guard",
+            ]
         )
         try:
             with once.override(**stale, tenant_settings=tenants, distributor=distributor, inbox_buffer=inbox):

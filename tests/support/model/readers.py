@@ -66,6 +66,7 @@ class Readers:
         # Steps of whole hours or five minutes are read from sums, where those are up to date.
         first_ms, last_ms = query.first_ms // HOUR_MS * HOUR_MS - 1, (query.last_ms // HOUR_MS + 1) * HOUR_MS - 1
         self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "version")
+        self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "pod")  # some sums drop it
         self._timeline(replace(query, first_ms=first_ms, last_ms=first_ms + 4 * HOUR_MS), 20 * MINUTE_MS, "version")
 
     def _timeline(self, query: Query, step_ms: int, label: str) -> None:

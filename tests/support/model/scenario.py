@@ -55,8 +55,20 @@ class Scenario:
         self._rng.shuffle(mixed)
         # Late data must be handled although its hours already have roll-ups.
         afterwards = [self._delete, *self._rng.sample([self._push_late, self._push_again], 2)]
-        ending = [self._idle, self._settle, self._upload_late_replica, self._expire]
-        for operation in (self._run_fleet, *mixed, self._settle, *afterwards, *ending):
+        before_failover = [
+            self._run_fleet,
+            *mixed,
+            self._settle_with_clock_ahead,
+            *afterwards,
+            self._idle,
+            self._settle,
+        ]
+        replicated = self._rng.randrange(len(before_failover))  # the failover loses this operation and all later ones
+        for number, operation in enumerate(
+            [*before_failover, self._fail_over, self._upload_late_replica, self._expire]
+        ):
+            if number == replicated:
+                self._deployment.copy_database()
             description = operation()
             self._check()
             yield description
@@ -128,6 +140,20 @@ class Scenario:
         self._compact()
         self._has_two_replicas, self._is_compacted = False, True
         return "flush all and compact"
+
+    def _settle_with_clock_ahead(self) -> str:
+        """Later deletions are then older, by the clock, than this one and the blocks that reflect it."""
+        self._deployment.wait_until_due(self._now_ms)
+        with self._deployment.clock_ahead(2 * HOUR_MS):
+            return f"with the clock ahead: {self._delete()}, {self._settle()}"
+
+    def _fail_over(self) -> str:
+        self._deployment.fail_over()
+        for types in (COUNTERS, GAUGES):  # blocks are still visible beside those that they had replaced
+            self.readers.flame_graph(self._query(types))
+            self.readers.timeline(self._query(types))
+        self._compact()
+        return "fail over to an earlier state of the database, and compact"
 
     def _delete(self) -> str:
         row = self._rng.choice(self._retained())

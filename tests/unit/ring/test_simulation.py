@@ -49,6 +49,10 @@ BUGS = {
     "a dead lease ends a process": ("ring.lease.LeaseHolder.is_renewal_of", lambda *_: True),
     "a lost zone starts no upload": ("ring.replica.Replica._watch_peers", lambda *_: None),
     "a query trusts an outdated Redis": ("ring.client.RingClient._reject_outdated", lambda *_: None),
+    "a query trusts an outdated database": (
+        "ingest.adapters.catalogue.rollback_guard.RollbackGuard.check",
+        lambda _: None,
+    ),
     "one ack is a quorum": ("ingest.distributor.batcher.KeyTracker", lambda size, _: KeyTracker(size, size - 1)),
     "divergent replicas are all counted": (
         "ingest.querier.plan._first_claims",

@@ -34,6 +34,7 @@ from tests.support.ring.simulation.web import LOOKBACK_SECONDS, SimulatedWeb
 
 STEPS = 24
 ZONES = "abc"
+WORKER_TICK_SECONDS = 10
 
 
 class InvariantError(AssertionError):
@@ -52,6 +53,7 @@ class RingSimulation:
         self.counts = Counter[str]()
         self.redis, self.bucket, self.archive = SimulatedRedis(), Bucket(), Archive()
         self.stale_replica = self.redis.content.copy()
+        self.database_states = [(self.bucket.catalogue, self.archive.roster)]
         self.cloned: set[str] = set()
         self.operator = MemoryRingStore(self.redis)
         self.config = RingConfig(
@@ -156,6 +158,16 @@ class RingSimulation:
 
     def toggle_database(self, _: Machine) -> None:
         self.archive.is_available = not self.archive.is_available
+
+    def roll_back_database(self, _: Machine) -> None:
+        """Fail over to a replica that is behind. Web processes poll the bucket while the database is unavailable."""
+        del self.database_states[self.rng.randrange(len(self.database_states)) + 1 :]
+        self.bucket.catalogue, self.archive.roster = self.database_states[-1]
+        for web in self.webs:
+            web.guard.observe(self.bucket.pairing)
+
+    def step_clock(self, _: Machine) -> None:
+        self.redis.step_clock(1000 * self.rng.choice((-7200, -30, 30, 600)))
 
     def partition(self, machine: Machine) -> None:
         if machine.process:
@@ -321,6 +333,9 @@ class RingSimulation:
         self._check(len(serving) == len(set(serving)), f"two of these processes share a name: {serving}")
         self._deliver()
         self.redis.note_silence(self.config.silence_ms)
+        if self.archive.is_available and self.redis.seconds() % WORKER_TICK_SECONDS < seconds:
+            self.bucket.recover_if_behind()
+        self.database_states.append((self.bucket.catalogue, self.archive.roster))
         if self.rng.random() < 0.04:
             self.stale_replica = self.redis.content.copy()
         if self.rng.random() < 0.3:
@@ -449,4 +464,6 @@ FAULTS = (
     RingSimulation.toggle_database,
     RingSimulation.fail_over,
     RingSimulation.stop_cluster,
+    RingSimulation.roll_back_database,
+    RingSimulation.step_clock,
 )

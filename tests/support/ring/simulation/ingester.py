@@ -159,7 +159,7 @@ class SimulatedIngester:
         disk.head = ""
         if self._bucket.accepts_uploads:
             for part_id in sorted(disk.pending):
-                self._bucket.parts.setdefault(part_id, disk.parts[part_id])
+                self._bucket.upload(part_id, disk.parts[part_id])
             disk.pending, self._is_flush_requested = frozenset(), False
             if self._rng.random() < 0.5:
                 disk.parts.clear()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from ingest.operations.identity import BucketIdentity, DatabaseIdentity, Pairing
 from ingest.query_executor.messages import PartDigestReply, PartIdentitiesReply, ReadOp, ReadReply, ReadRequest
 from ring.core.roster import NO_ROSTER, Roster
 from ring.errors import RingStoreError
@@ -63,6 +64,13 @@ class Archive:
         self.roster = change(self.roster)
 
 
+class Catalogue(NamedTuple):
+    """One state of the catalogue in the database."""
+
+    listed: frozenset[str] = frozenset()
+    sequence: int = 0
+
+
 @dataclass
 class Bucket:
     """The bucket with its catalogue."""
@@ -71,6 +79,23 @@ class Bucket:
     accepts_uploads: bool = True
     #: The common profiles of heads that a clone has taken over. The rest of such a head counts as lost.
     forks: dict[str, frozenset[int]] = field(default_factory=dict)
+    catalogue: Catalogue = field(default_factory=Catalogue)
+    sequence: int = 0
+
+    @property
+    def pairing(self) -> Pairing:
+        return Pairing(DatabaseIdentity("id", "id", self.catalogue.sequence), BucketIdentity("id", "id", self.sequence))
+
+    def upload(self, part_id: str, part: Part) -> None:
+        self.parts.setdefault(part_id, part)
+        sequence = self.catalogue.sequence
+        if self.pairing.may_advance:
+            self.sequence = sequence = sequence + 1
+        self.catalogue = Catalogue(self.catalogue.listed | {part_id}, sequence)
+
+    def recover_if_behind(self) -> None:
+        if self.pairing.is_behind:
+            self.catalogue = Catalogue(frozenset(self.parts), self.sequence)
 
 
 def series_of(profile: int) -> int:

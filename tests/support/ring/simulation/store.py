@@ -41,11 +41,17 @@ class SimulatedRedis:
 
     def __init__(self) -> None:
         self.now_ms = 1_800_000_000_000
+        self._stepped_ms = 0
         self.epochs = map(str, itertools.count())
         self.restart_empty()
 
     def seconds(self) -> float:
-        return self.now_ms / 1000
+        """Return the time on the monotonic clock."""
+        return (self.now_ms - self._stepped_ms) / 1000
+
+    def step_clock(self, step_ms: int) -> None:
+        self.now_ms += step_ms
+        self._stepped_ms += step_ms
 
     def restart_empty(self) -> None:
         self.content = RedisContent(next(self.epochs))

@@ -7,11 +7,12 @@ import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 
+from ingest.adapters.catalogue.rollback_guard import RollbackGuard
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
 from ingest.distributor.batcher import Batcher, PushWait, Write
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.ingester.committer import WriteMessage
-from ingest.operations.facts import HealthFacts
+from ingest.operations.facts import HealthFacts, StorageFacts
 from ingest.profiles.record.acks import AckCode
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import CanDoWithout, MinimizedReads
@@ -46,6 +47,7 @@ class SimulatedWeb:
         self._server, self._bucket, self._shard_sizes, self._read = server, bucket, shard_sizes, read
         self._ring = RingClient(server, config, poll_seconds=sys.maxsize, clock_seconds=server.seconds)
         self._ring.store = MemoryRingStore(server)
+        self.guard = RollbackGuard(lambda: bucket.catalogue.sequence)
         self.refresh()
         self._placement = RingPlacement(self._ring, lambda _: size_at(shard_sizes, (), server.now_ms))
         batch_ids = (f"{name}/{number}{config.rules.replication.batch_suffix}" for number in itertools.count())
@@ -54,6 +56,7 @@ class SimulatedWeb:
         self._fanout = QueryFanout(readers, self, self, 30, max_blocks=1000, minimized=MinimizedReads(self, 1))
 
     def refresh(self) -> None:
+        self.guard.observe(self._bucket.pairing)
         with suppress(RingStoreError):
             self._ring.refresh()
         self._refreshed_seconds = self._server.seconds()
@@ -65,7 +68,8 @@ class SimulatedWeb:
     def health_facts(self) -> HealthFacts:
         self.refresh()
         snapshot, roster = self._ring.membership()
-        return HealthFacts(snapshot, self._ring.now_ms(), self.config.silence_ms, roster=roster)
+        storage = StorageFacts(is_recovering=self._bucket.pairing.is_behind)
+        return HealthFacts(snapshot, self._ring.now_ms(), self.config.silence_ms, roster=roster, storage=storage)
 
     def push(self, profile: int) -> Write | None:
         """Send a profile. Only a distributor's view of the ring has a maximum age; a querier's does not."""
@@ -114,7 +118,9 @@ class SimulatedWeb:
         return replies
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
-        return [BlockRef(part_id, tenant, "", 0, part.owner) for part_id, part in self._bucket.parts.items()]
+        self.guard.check()
+        parts, listed = self._bucket.parts, self._bucket.catalogue.listed
+        return [BlockRef(part_id, tenant, "", 0, part.owner) for part_id, part in parts.items() if part_id in listed]
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
         return ()

@@ -1,0 +1,93 @@
+"""PostgreSQL fails over to a standby that is behind, while profiles are pushed, uploaded, compacted and deleted."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from urllib.parse import urlencode
+
+import pytest
+
+from tests.integration.cluster.test_shard_resize import SERVICE, Pusher
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.cluster.postgresql import ReplicatedDatabase, skip_reason
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+
+#: Ingesters upload every few seconds and keep no copy, so the catalogue alone knows where most profiles are.
+SETTINGS = {
+    **OF_ANY_TIME,
+    "PHLARE_HEAD_MAX_AGE_SECONDS": "4",
+    "PHLARE_UPLOAD_INTERVAL_SECONDS": "1",
+    "PHLARE_LOCAL_RETENTION_SECONDS": "1",
+    "PHLARE_TICK_SECONDS": "3",
+    "PHLARE_COMPACTION_INTERVAL_SECONDS": "3",
+}
+
+
+@pytest.fixture
+def database() -> Iterator[ReplicatedDatabase]:
+    if reason := skip_reason():
+        pytest.skip(reason)
+    with closing(ReplicatedDatabase()) as started:
+        yield started
+
+
+@pytest.fixture
+def cluster(database: ReplicatedDatabase, tmp_path: Path) -> Iterator[Cluster]:
+    started = Cluster(tmp_path / "data", environment={**SETTINGS, "PHLARE_DATABASE_URL": database.url})
+    started.start()
+    try:
+        yield started
+    finally:
+        started.kill_everything()
+
+
+def causes(cluster: Cluster) -> list[str]:
+    return [cause["kind"] for cause in json.loads(cluster.request("GET", "/api/v1/health")[1])["causes"]]
+
+
+def delete(cluster: Cluster, selector: str) -> None:
+    token = (cluster.data_dir / "admin_token").read_text().strip()
+    path = "/api/v1/deletions?" + urlencode({"query": selector, "from": "now-1d", "until": "now"})
+    assert cluster.request("POST", path, b"", {"Authorization": f"Bearer {token}"})[0] < 300
+
+
+def test_every_result_is_complete_and_no_operator_is_needed(database: ReplicatedDatabase, cluster: Cluster) -> None:
+    old_ms = time.time_ns() // 1_000_000 - 4 * 3_600_000  # due for compaction at once
+
+    def query_succeeds() -> bool:
+        acknowledged = {"mark-old", *pusher.acknowledged}
+        marks, succeeded = counted_marks(cluster, SERVICE, old_ms, time.time_ns() // 1_000_000 + 60_000)
+        if succeeded:
+            assert acknowledged <= marks.keys()
+            assert set(marks.values()) == {1}
+            assert "mark-deleted" not in marks
+        return succeeded
+
+    def push_more() -> None:
+        wanted = len(pusher.acknowledged) + 60
+        wait_for(lambda: query_succeeds() and len(pusher.acknowledged) >= wanted, 180, "pushes and queries succeed")
+
+    pusher = Pusher(cluster)
+    try:
+        wait_for(lambda: "block_uploaded" in cluster.log() and not causes(cluster), 180, "blocks are uploaded")
+        database.replicate()
+        jobs = cluster.log().count("compaction_job")
+        for mark in ("mark-old", "mark-deleted"):
+            assert push(cluster, marked_profile(mark, old_ms * 10**6), {"service_name": SERVICE, "pod": mark}) == 200
+        wait_for(lambda: cluster.log().count("compaction_job") > jobs, 180, "blocks are compacted")
+        delete(cluster, '{pod="mark-deleted"}')
+        push_more()
+
+        with cluster.halted("worker"):
+            database.fail_over()
+            wait_for(lambda: not query_succeeds() and "recovering" in causes(cluster), 180, "health names the cause")
+        push_more()
+        wait_for(lambda: query_succeeds() and not causes(cluster), 180, "health is ok again")
+    finally:
+        pusher.stop()
