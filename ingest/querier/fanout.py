@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 import numpy as np
@@ -73,6 +73,44 @@ class FanoutResult:
     rows: int
 
 
+@dataclass(frozen=True, slots=True)
+class _Inventory:
+    """What the sources have for a request, according to their digests and the catalogue."""
+
+    replies: Mapping[str, ReadReply]  #: by source
+    digests: Mapping[str, list[PartDigest]]  #: by source
+    counted: list[PartDigest]  #: the digests to plan with, which omit the parts that compaction has replaced
+    blocks: Mapping[str, BlockRef]  #: the blocks in the bucket, by ULID
+    totals: Mapping[str, BlockTotalsResult]  #: the results that roll-ups gave for some of those blocks
+
+    @classmethod
+    def of(
+        cls,
+        replies: Mapping[str, ReadReply],
+        blocks: Mapping[str, BlockRef],
+        totals: Mapping[str, BlockTotalsResult],
+        ignored: Collection[str],
+    ) -> _Inventory:
+        digests = {source: _digests_of(source, reply) for source, reply in replies.items()}
+        counted = [digest for digest in itertools.chain(*digests.values()) if digest.part_id not in ignored]
+        return cls(replies, digests, counted, blocks, totals)
+
+    @property
+    def read_ahead(self) -> dict[str, ReadReply]:
+        """The replies of the sources that have also run the query speculatively."""
+        return {source: reply for source, reply in self.replies.items() if reply.rows or reply.values}
+
+    def usable_results(self, plan: ReadPlan) -> dict[str, ReadReply]:
+        """Return the speculative results that have exactly the rows that the plan assigns to their source."""
+        return {source: reply for source, reply in self.read_ahead.items() if is_all_of(self.digests[source], plan)}
+
+    def with_processes_of(self, other: _Inventory) -> _Inventory:
+        """Return a copy that counts only the series of the processes in ``other``."""
+        processes = np.concatenate([np.zeros(0, np.uint64), *(digest.processes for digest in other.counted)])
+        narrowed = (digest.only(np.isin(digest.processes, processes)) for digest in self.counted)
+        return replace(self, counted=[digest for digest in narrowed if len(digest.fingerprint)])
+
+
 class _StalePlanError(Exception):
     """A source failed or a part disappeared after planning, so the read must be planned again."""
 
@@ -129,7 +167,7 @@ class QueryFanout:
         """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
-        # As in ``_digests``, ingesters skip their copies of compacted blocks unless the bucket fails.
+        # As in ``_inventory``, ingesters skip their copies of compacted blocks unless the bucket fails.
         superseded = self._superseded(request)
         current = msgspec.structs.replace(request, superseded=list(superseded))
         replies = self._query_ingesters(reading, current.shared_by(len(reading.ingesters)))
@@ -180,54 +218,69 @@ class QueryFanout:
         return read_once((self, "superseded", hours), lambda: self._catalogue.superseded(*hours))
 
     def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
+        """Plan and read once. Raises ``_StalePlanError`` if the sources change meanwhile."""
         reading.forget_damage()
-        # 1. Fetch a digest per series from every source. Some sources also run the full query speculatively
-        # (read-ahead).
-        digest_replies, ignored, blocks, totals = self._digests(reading, request)
-        ahead = {source: reply for source, reply in digest_replies.items() if reply.rows or reply.values}
-        digests = {source: _digests_of(source, reply) for source, reply in digest_replies.items()}
-        counted = [digest for each in digests.values() for digest in each if digest.part_id not in ignored]
-        if (wider := _without_sample_labels(request, digest_replies.values())) is not None:
-            # The validity interval of a gauge profile also depends on samples of the same process that do not match the
-            # selector.
-            selected = np.concatenate([np.zeros(0, np.uint64), *(digest.processes for digest in counted)])
+
+        # 1. Fetch a digest per series from every source.
+        inventory = self._inventory(reading, request)
+        if (wider := _without_sample_labels(request, inventory.replies.values())) is not None:
+            # How long a gauge profile is valid also depends on the process's samples that do not match the selector.
             request = wider
-            digest_replies, ignored, blocks, totals = self._digests(reading, request)
-            every = (digest for source, reply in digest_replies.items() for digest in _digests_of(source, reply))
-            counted = [
-                digest.only(np.isin(digest.processes, selected)) for digest in every if digest.part_id not in ignored
-            ]
-            counted = [digest for digest in counted if len(digest.fingerprint)]
-        # 2. Assign each profile to one source. The results that were read ahead may already cover the whole plan.
-        plan = make_plan(counted, rotation, ahead)
-        done = {source: reply for source, reply in ahead.items() if is_all_of(digests[source], plan)}
-        # 3. Compare individual profiles where the replicas of a series differ.
-        identities = self._identities(reading, request, plan, blocks) if plan.disputed else []
-        reads = settle(plan, identities)
-        layout = None if request.weighting is None else ProcessLayout(counted, reads)
-        # 4. Use roll-ups instead of rows where possible.
-        summed = RollupResult(set(totals), replies=tuple(total.reply for total in totals.values()))
-        if self._rollups is not None and from_rollups:
-            summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
-        rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
-        selections = [_selection(read) for read in rest]
-        # 5. If rows are weighted by time, give each part the adjacent timestamps that other parts have.
-        if layout is not None:
-            wanted = layout.wanted_timestamps([read.part_id for read in rest])
-            selections = layout.with_neighbours(selections, self._timestamps(reading, request, reads, wanted, blocks))
-        # 6. Read the remaining rows as planned.
-        planned = zip((read.source for read in rest), selections, strict=True)
-        replies = (*done.values(), *self._query_parts(reading, request, planned, blocks).values(), *summed.replies)
-        if reading.has_restarted({read.source for read in rest} | {source for source, _ in plan.disputed}):
-            raise _StalePlanError  # a restored disk has the same heads with fewer rows
+            inventory = self._inventory(reading, request).with_processes_of(inventory)
+
+        # 2. Assign each profile to one source. Where the replicas of a series differ, compare individual profiles.
+        plan = make_plan(inventory.counted, rotation, inventory.read_ahead)
+        reads = settle(plan, self._identities(reading, request, plan, inventory.blocks))
+        layout = None if request.weighting is None else ProcessLayout(inventory.counted, reads)
+
+        # 3. Skip the reads whose results are known from speculation or from roll-ups.
+        speculated = inventory.usable_results(plan)
+        rolled_up = self._rolled_up(request, inventory, reads, layout, from_rollups)
+        remaining = [read for read in reads if read.part_id not in rolled_up.blocks and read.source not in speculated]
+
+        # 4. Read the remaining rows.
+        fetched = self._read_rows(reading, request, remaining, reads, layout, inventory.blocks)
+        _check_not_restarted(reading, plan, remaining)
+
+        replies = (*speculated.values(), *fetched, *rolled_up.replies)
         if layout is not None:
             replies = tuple(layout.upgraded(request, reply) for reply in replies)
-        return FanoutResult(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
+        return FanoutResult(replies, rolled_up.report(reading.report()), sum(reply.rows for reply in replies))
 
-    def _digests(
-        self, reading: ReadSources, request: ReadRequest
-    ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef], dict[str, BlockTotalsResult]]:
-        """Return each source's digests, the parts to ignore, the blocks in the bucket, and totals from roll-ups."""
+    def _rolled_up(
+        self,
+        request: ReadRequest,
+        inventory: _Inventory,
+        reads: Sequence[PartRead],
+        layout: ProcessLayout | None,
+        from_rollups: bool,
+    ) -> RollupResult:
+        """Return the part of the result that roll-ups provide: stacks or costs if allowed, and otherwise totals."""
+        if self._rollups is not None and from_rollups:
+            rows = rows_of_blocks(inventory.counted, reads)
+            return self._rollups.answer(request, rows, inventory.blocks, layout, inventory.counted)
+        return RollupResult(set(inventory.totals), replies=tuple(total.reply for total in inventory.totals.values()))
+
+    def _read_rows(
+        self,
+        reading: ReadSources,
+        request: ReadRequest,
+        remaining: Sequence[PartRead],
+        all_reads: Sequence[PartRead],
+        layout: ProcessLayout | None,
+        blocks: Mapping[str, BlockRef],
+    ) -> Collection[ReadReply]:
+        """Run the ``remaining`` reads. To weight rows by time, each gets the adjacent timestamps of ``all_reads``."""
+        selections = [_selection(read) for read in remaining]
+        if layout is not None:
+            wanted = layout.wanted_timestamps([read.part_id for read in remaining])
+            timestamps = self._timestamps(reading, request, all_reads, wanted, blocks)
+            selections = layout.with_neighbours(selections, timestamps)
+        sources = [read.source for read in remaining]
+        return self._query_parts(reading, request, zip(sources, selections, strict=True), blocks).values()
+
+    def _inventory(self, reading: ReadSources, request: ReadRequest) -> _Inventory:
+        """Query the ingesters, then the catalogue, then the blocks that no ingester has."""
         digest_request = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
         tenant_and_range = request.tenant, *request.scan_range
         # List superseded blocks first. A block that is compacted between the two calls is then seen twice, and the plan
@@ -239,8 +292,7 @@ class QueryFanout:
         reads_ahead = request.weighting is None and not superseded
         replies = self._query_ingesters(reading, current, ahead=request.op if reads_ahead else None)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
-        compacted = {ulid for ulid, block in blocks.items() if not block.owner}
-        totals = self._rollups.totals(request, compacted) if self._rollups is not None and request.totals else {}
+        totals = self._totals_from_rollups(request, blocks.values())
         unknown = [block for block in _not_in(replies, blocks.values()) if block.part_id not in totals]
         self._check_blocks(len(unknown))
         ahead = request.op if not totals and _is_read_ahead(request, unknown) else None
@@ -252,7 +304,7 @@ class QueryFanout:
                 more[BUCKET] = joined([replies[BUCKET], more[BUCKET]])
             replies |= more
         if not reading.lacks_bucket:
-            return replies, frozenset(superseded), blocks, totals
+            return _Inventory.of(replies, blocks, totals, ignored=frozenset(superseded))
         # Compacted blocks contain all rows of superseded blocks, so superseded blocks are needed only if a bucket read
         # failed.
         if superseded:
@@ -260,7 +312,13 @@ class QueryFanout:
         if unsafe := _overlapping_uncompacted(totals, replies.values()):
             totals = {block: total for block, total in totals.items() if block not in unsafe}
             replies |= self._query_bucket(reading, digest_request, [*unknown, *map(blocks.__getitem__, unsafe)])
-        return replies, frozenset(), blocks, totals
+        return _Inventory.of(replies, blocks, totals, ignored=())
+
+    def _totals_from_rollups(self, request: ReadRequest, blocks: Iterable[BlockRef]) -> dict[str, BlockTotalsResult]:
+        if self._rollups is None or not request.totals:
+            return {}
+        compacted = {block.part_id for block in blocks if not block.owner}
+        return self._rollups.totals(request, compacted)
 
     def _check_blocks(self, blocks: int) -> None:
         if blocks > self._max_blocks:
@@ -273,6 +331,8 @@ class QueryFanout:
     def _identities(
         self, reading: ReadSources, request: ReadRequest, plan: ReadPlan, blocks: Mapping[str, BlockRef]
     ) -> list[PartIdentities]:
+        if not plan.disputed:
+            return []
         disputed = (
             (source, PartSelection(part_id, whole=u64_bytes(fingerprint)))
             for (source, part_id), fingerprint in plan.disputed.items()
@@ -416,6 +476,16 @@ class QueryFanout:
                 replies[source] = reply
                 reading.note_damage(source, reply.damaged)
         return replies
+
+
+def _check_not_restarted(reading: ReadSources, plan: ReadPlan, reads: Sequence[PartRead]) -> None:
+    """Raise ``_StalePlanError`` if a source was queried again after its digests, and has restarted in between.
+
+    Its disk may have been restored, and then has the same heads with fewer rows.
+    """
+    queried_again = {read.source for read in reads} | {source for source, _ in plan.disputed}
+    if reading.has_restarted(queried_again):
+        raise _StalePlanError
 
 
 def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence[PartSelection] = ()) -> ReadRequest:

@@ -45,8 +45,10 @@ from enum import StrEnum
 
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
+#: The levels of a block that an ingester has written, and of the compacted blocks of an hour and of a day.
+_UPLOADED, _HOURLY, _DAILY = 1, 2, 3
 #: Window length by level.
-WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
+WINDOW_NS: Mapping[int, int] = {_HOURLY: NS_PER_HOUR, _DAILY: NS_PER_DAY}
 #: An hour with this many fresh blocks is compacted before it ends.
 MANY = 20
 #: So is an hour with a third as many, if they fill a large block. Every query of a fleet reads each of them.
@@ -88,6 +90,10 @@ class CompactionCandidate:
     size_bytes: int
     committed_ms: int = 0  #: the same for all outputs of one job
 
+    @property
+    def span_ns(self) -> int:
+        return self.max_time_ns - self.min_time_ns
+
 
 @dataclass(frozen=True, slots=True)
 class PlannedJob:
@@ -108,46 +114,58 @@ class PlanLimits:
     job_bytes: int  #: maximum total size of a job's sources
     jobs: int  #: maximum jobs per plan
 
+    @property
+    def day_bytes(self) -> int:
+        """The maximum total size of the sources of a daily block."""
+        return min(self.job_bytes, HOURS_BYTES)
+
+
+class _Plan:
+    """The jobs chosen so far, and the blocks that no further job may use."""
+
+    def __init__(self, blocks: Sequence[CompactionCandidate], busy: Collection[str], max_jobs: int) -> None:
+        self.jobs: list[PlannedJob] = []
+        self._uploads = _of_level(blocks, _UPLOADED)
+        self._reserved = set(busy)
+        self._max_jobs = max_jobs
+
+    def are_free(self, blocks: Iterable[CompactionCandidate]) -> bool:
+        return self._reserved.isdisjoint(block.ulid for block in blocks)
+
+    def reserve(self, blocks: Iterable[CompactionCandidate]) -> None:
+        self._reserved.update(block.ulid for block in blocks)
+
+    def offer(self, level: int, start_ns: int, sources: Sequence[CompactionCandidate]) -> None:
+        """Add a job, unless it has no sources, the plan is full, or it must wait for another job."""
+        if not sources or len(self.jobs) >= self._max_jobs:
+            return
+        if self.are_free(sources) and self.are_free(self._possible_replicas(sources)):
+            self.reserve(sources)
+            self.jobs.append(PlannedJob(level, start_ns, _ulids(sources), _size(sources)))
+
+    def _possible_replicas(self, sources: Sequence[CompactionCandidate]) -> list[CompactionCandidate]:
+        """Return the level-1 blocks that overlap the level-1 sources in time."""
+        uploads = _of_level(sources, _UPLOADED)
+        if not uploads:
+            return []
+        first_ns = min(block.min_time_ns for block in uploads)
+        last_ns = max(block.max_time_ns for block in uploads)
+        return [block for block in self._uploads if block.min_time_ns <= last_ns and block.max_time_ns >= first_ns]
+
 
 def plan_jobs(
     blocks: Iterable[CompactionCandidate], busy: Collection[str], now_ns: int, bounds: PlanLimits
 ) -> list[PlannedJob]:
-    """Return jobs with disjoint sources, smallest first. ``busy`` holds the ULIDs of blocks that are
-    already in a job.
-    """
-    every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
-    known = [block for block in every if block.max_time_ns - block.min_time_ns <= NS_PER_DAY]
-    taken = set(busy)
-    planned: list[PlannedJob] = []
-    days = _old_days(known, now_ns, bounds)
-    for start_ns, sources in days.items():
-        ulids = tuple(sorted(block.ulid for block in sources))
-        if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, every, taken):
-            taken.update(ulids)
-            planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
-    # Reserve the blocks of days that could not be planned, either because a neighbouring day's job uses one of the
-    # blocks or because the plan is full.
-    taken.update(block.ulid for sources in days.values() for block in sources)
-    newest_ns = max((block.min_time_ns for block in known), default=0)
-    for level, length_ns in WINDOW_NS.items():
-        windows = _by_window(known, length_ns)
-        for start_ns in sorted(windows, reverse=True):  # recent windows are queried most
-            inside = windows[start_ns]
-            if len(planned) < bounds.jobs and taken.isdisjoint(_at_work(inside, level)):
-                is_over = now_ns - (start_ns + length_ns) >= bounds.settle_ns + (HOURS_STAY_NS if level == 3 else 0)
-                most_bytes = min(bounds.job_bytes, HOURS_BYTES) if level == 3 else bounds.job_bytes
-                is_passed = start_ns + length_ns <= newest_ns
-                sources = _sources(inside, level, is_over, is_passed, most_bytes)
-                if sources and not _may_share_rows(sources, every, taken):
-                    ulids = tuple(sorted(block.ulid for block in sources))
-                    taken.update(ulids)
-                    planned.append(PlannedJob(level, start_ns, ulids, _size(sources)))
-    wide = _wide([block for block in every if block.ulid not in taken], bounds.job_bytes)
-    if wide and len(planned) < bounds.jobs and not _may_share_rows(wide, every, taken):
-        level = 3 if now_ns - max(block.max_time_ns for block in wide) >= NS_PER_DAY + HOURS_STAY_NS else 2
-        start_ns = wide[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
-        planned.append(PlannedJob(level, start_ns, tuple(sorted(block.ulid for block in wide)), _size(wide)))
-    return sorted(planned, key=lambda job: job.size_bytes)
+    """Return jobs with disjoint sources, smallest first. ``busy`` has the ULIDs of the blocks that are in a job."""
+    candidates = [block for block in blocks if 0 <= block.span_ns <= MAX_SPAN_NS]
+    narrow = [block for block in candidates if block.span_ns <= NS_PER_DAY]
+    wide = [block for block in candidates if block.span_ns > NS_PER_DAY]
+    plan = _Plan(candidates, busy, bounds.jobs)
+    _plan_imported_days(plan, narrow, now_ns, bounds)
+    _plan_hours(plan, narrow, now_ns, bounds)
+    _plan_days(plan, narrow, now_ns, bounds)
+    _plan_wide_blocks(plan, wide, now_ns, bounds)
+    return sorted(plan.jobs, key=lambda job: job.size_bytes)
 
 
 def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> list[PlannedJob]:
@@ -157,113 +175,137 @@ def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> 
     """
     windows: dict[tuple[int, int], list[CompactionCandidate]] = {}
     for block in blocks:
-        level = block.level if block.level in WINDOW_NS else max(WINDOW_NS)
-        start_ns = block.min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
-        inside = windows.setdefault((level, start_ns), [])
-        if not inside or (len(inside) < MAX_SOURCES and _size(inside) + block.size_bytes <= bounds.job_bytes):
-            inside.append(block)
+        level = block.level if block.level in WINDOW_NS else _DAILY
+        sources = windows.setdefault((level, _window_start_ns(block.min_time_ns, level)), [])
+        if not sources or _fits([*sources, block], bounds.job_bytes):
+            sources.append(block)
     planned = [
-        PlannedJob(level, start_ns, tuple(sorted(block.ulid for block in inside)), _size(inside), is_rewrite=True)
-        for (level, start_ns), inside in windows.items()
+        PlannedJob(level, start_ns, _ulids(sources), _size(sources), is_rewrite=True)
+        for (level, start_ns), sources in windows.items()
     ]
     return sorted(planned, key=lambda job: job.size_bytes)[: bounds.jobs]
 
 
-def _old_days(
-    blocks: Iterable[CompactionCandidate], now_ns: int, bounds: PlanLimits
-) -> dict[int, list[CompactionCandidate]]:
-    """Find the days that skip the hourly level, and return the source blocks for each day's daily block.
-
-    The result is keyed by the start of the day, with the latest day first.
-    """
-    most_bytes = min(bounds.job_bytes, HOURS_BYTES)
-    found = {}
-    for start_ns, inside in sorted(_by_window(blocks, NS_PER_DAY).items(), reverse=True):
-        fresh = [block for block in inside if block.level == 1]
-        sources = [block for block in inside if block.level < 3]
-        size_bytes = _size(sources)
-        if not fresh or size_bytes > most_bytes or len(sources) > MAX_SOURCES:
-            continue
-        end_ns = (max(block.max_time_ns for block in fresh) // NS_PER_DAY + 1) * NS_PER_DAY
-        if now_ns - end_ns >= bounds.settle_ns + HOURS_STAY_NS and len(_by_window(fresh, NS_PER_HOUR)) >= MANY_HOURS:
-            found[start_ns] = sources + _joining([one for one in inside if one.level == 3], size_bytes, most_bytes)
-    return found
+def _plan_imported_days(plan: _Plan, blocks: Sequence[CompactionCandidate], now_ns: int, bounds: PlanLimits) -> None:
+    """Plan the days that skip the hourly level."""
+    needed: list[CompactionCandidate] = []
+    for start_ns, inside in _windows(blocks, _DAILY):
+        sources = _of_level(inside, _UPLOADED, _HOURLY)
+        if _fits(sources, bounds.day_bytes) and _are_imported(_of_level(inside, _UPLOADED), now_ns, bounds):
+            sources += _joining(_of_level(inside, _DAILY), _size(sources), bounds.day_bytes)
+            plan.offer(_DAILY, start_ns, sources)
+            needed += sources
+    plan.reserve(needed)  # a day that has to wait must not be compacted into hours meanwhile
 
 
-def _wide(blocks: Iterable[CompactionCandidate], job_bytes: int) -> list[CompactionCandidate]:
-    """Return the oldest blocks that span more than a day, as many as fit into one job."""
-    chosen: list[CompactionCandidate] = []
-    for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas sort together
-        if block.max_time_ns - block.min_time_ns <= NS_PER_DAY or _size([*chosen, block]) > job_bytes:
-            continue
-        if not chosen or (len(chosen) < MAX_SOURCES and block.max_time_ns - chosen[0].min_time_ns <= MAX_SPAN_NS):
-            chosen.append(block)
-    return chosen
+def _are_imported(uploads: Sequence[CompactionCandidate], now_ns: int, bounds: PlanLimits) -> bool:
+    """Return whether level-1 blocks cover many hours, all of which are old enough for a daily block."""
+    if len(_windows(uploads, _HOURLY)) < MANY_HOURS:
+        return False
+    last_ns = max(block.max_time_ns for block in uploads)
+    return _is_day_due(_window_start_ns(last_ns, _DAILY), now_ns, bounds)
 
 
-def _by_window(blocks: Iterable[CompactionCandidate], length_ns: int) -> dict[int, list[CompactionCandidate]]:
+def _plan_hours(plan: _Plan, blocks: Sequence[CompactionCandidate], now_ns: int, bounds: PlanLimits) -> None:
+    newest_ns = max((block.min_time_ns for block in blocks), default=0)
+    for start_ns, inside in _windows(blocks, _HOURLY):
+        fresh, compacted = _of_level(inside, _UPLOADED), _of_level(inside, _HOURLY)
+        end_ns = start_ns + NS_PER_HOUR
+        is_complete = now_ns - end_ns >= bounds.settle_ns
+        is_passed = end_ns <= newest_ns  # a block starts after the hour, so few more are expected
+        is_due = is_complete or _is_crowded(fresh, is_passed)
+        if is_due and plan.are_free(fresh + compacted):
+            plan.offer(_HOURLY, start_ns, _sources_of_hour(fresh, compacted, is_passed, bounds.job_bytes))
+
+
+def _is_crowded(fresh: Sequence[CompactionCandidate], is_passed: bool) -> bool:
+    """Return whether an hour has so much uncompacted data that queries should not wait until it is complete."""
+    are_many = len(fresh) >= MANY
+    fill_large_block = len(fresh) >= SEVERAL and _size(fresh) >= 2 * LARGE_BYTES
+    are_large_remainder = is_passed and _size(fresh) >= LARGE_BYTES // 2
+    return are_many or fill_large_block or are_large_remainder
+
+
+def _sources_of_hour(
+    fresh: Sequence[CompactionCandidate], compacted: Sequence[CompactionCandidate], is_passed: bool, job_bytes: int
+) -> list[CompactionCandidate]:
+    sources = _oldest_that_fit(fresh, job_bytes)
+    if not sources:
+        return []
+    small, slices = _by_size(compacted)
+    sources += _joining(small, _size(sources), job_bytes)
+    with_slices = sources + slices
+    has_several_slices = len({block.committed_ms for block in slices}) > 1
+    are_slices_due = _size(with_slices) >= SLICES_BYTES or (is_passed and has_several_slices)
+    if are_slices_due and _fits(with_slices, job_bytes):
+        return with_slices
+    return sources
+
+
+def _plan_days(plan: _Plan, blocks: Sequence[CompactionCandidate], now_ns: int, bounds: PlanLimits) -> None:
+    for start_ns, inside in _windows(blocks, _DAILY):
+        are_hours_compacted = not _of_level(inside, _UPLOADED)
+        if are_hours_compacted and _is_day_due(start_ns, now_ns, bounds) and plan.are_free(inside):
+            plan.offer(_DAILY, start_ns, _sources_of_day(inside, bounds.day_bytes))
+
+
+def _is_day_due(start_ns: int, now_ns: int, bounds: PlanLimits) -> bool:
+    return now_ns - (start_ns + NS_PER_DAY) >= bounds.settle_ns + HOURS_STAY_NS
+
+
+def _sources_of_day(inside: Sequence[CompactionCandidate], job_bytes: int) -> list[CompactionCandidate]:
+    sources = _oldest_that_fit(_of_level(inside, _HOURLY), job_bytes)
+    if not sources:
+        return []
+    sources += _joining(_of_level(inside, _DAILY), _size(sources), job_bytes)
+    if len(sources) == 1:  # the job would only copy it
+        return []
+    return sources
+
+
+def _plan_wide_blocks(plan: _Plan, wide: Sequence[CompactionCandidate], now_ns: int, bounds: PlanLimits) -> None:
+    """Plan one job for the oldest blocks that span more than a day."""
+    sources: list[CompactionCandidate] = []
+    for block in _oldest_first(wide):
+        extended = [*sources, block]
+        span_ns = block.max_time_ns - extended[0].min_time_ns
+        if plan.are_free([block]) and _fits(extended, bounds.job_bytes) and span_ns <= MAX_SPAN_NS:
+            sources = extended
+    if not sources:
+        return
+    age_ns = now_ns - max(block.max_time_ns for block in sources)
+    level = _DAILY if age_ns >= NS_PER_DAY + HOURS_STAY_NS else _HOURLY
+    plan.offer(level, _window_start_ns(sources[0].min_time_ns, level), sources)
+
+
+def _windows(blocks: Iterable[CompactionCandidate], level: int) -> list[tuple[int, list[CompactionCandidate]]]:
+    """Return each window's start and the blocks that overlap it. The latest is first, because it is queried most."""
     windows: dict[int, list[CompactionCandidate]] = {}
     for block in blocks:
-        for number in range(block.min_time_ns // length_ns, block.max_time_ns // length_ns + 1):
-            windows.setdefault(number * length_ns, []).append(block)
-    return windows
+        for start_ns in range(_window_start_ns(block.min_time_ns, level), block.max_time_ns + 1, WINDOW_NS[level]):
+            windows.setdefault(start_ns, []).append(block)
+    return sorted(windows.items(), reverse=True)
 
 
-def _may_share_rows(
-    sources: Sequence[CompactionCandidate], blocks: Iterable[CompactionCandidate], taken: Collection[str]
-) -> bool:
-    """Return whether a level-1 source overlaps in time with a level-1 block that is in a job."""
-    uploads = [block for block in sources if block.level == 1]
-    if not uploads:
-        return False
-    first_ns, last_ns = min(one.min_time_ns for one in uploads), max(one.max_time_ns for one in uploads)
-    return any(
-        one.level == 1 and one.ulid in taken and one.min_time_ns <= last_ns and one.max_time_ns >= first_ns
-        for one in blocks
-    )
+def _window_start_ns(time_ns: int, level: int) -> int:
+    return time_ns - time_ns % WINDOW_NS[level]
 
 
-def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
-    """Return the blocks that a job for the given compaction level could use as source blocks."""
-    return {block.ulid for block in inside if block.level in (level - 1, level)}
+def _oldest_first(blocks: Iterable[CompactionCandidate]) -> list[CompactionCandidate]:
+    """Replicas are adjacent in this order, so they usually get into the same job."""
+    return sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid))
 
 
-def _sources(
-    inside: Sequence[CompactionCandidate], level: int, is_over: bool, is_passed: bool, job_bytes: int
-) -> list[CompactionCandidate]:
-    """Return the blocks of a window to compact now, or an empty list if no job is due.
-
-    A window ``is_passed`` if a block starts after it, so that few more blocks are expected.
-    """
-    fresh = [block for block in inside if block.level == level - 1]
-    # A day is complete only once all its hours have been compacted.
-    is_complete = is_over and not any(block.level < level - 1 for block in inside)
-    is_crowded = len(fresh) >= MANY or (len(fresh) >= SEVERAL and _size(fresh) >= 2 * LARGE_BYTES)
-    is_crowded |= is_passed and _size(fresh) >= LARGE_BYTES // 2
-    if not fresh or not (is_complete or (level == 2 and is_crowded)):
-        return []
+def _oldest_that_fit(blocks: Iterable[CompactionCandidate], job_bytes: int) -> list[CompactionCandidate]:
+    """Return the oldest blocks, up to the limits of one job. A block that alone is too large is skipped."""
     chosen: list[CompactionCandidate] = []
-    size_bytes = 0
-    fitting = [block for block in fresh if block.size_bytes <= job_bytes]
-    for block in sorted(fitting, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas sort together
-        if size_bytes + block.size_bytes > job_bytes or len(chosen) == MAX_SOURCES:
+    for block in _oldest_first(blocks):
+        if block.size_bytes > job_bytes:
+            continue
+        if not _fits([*chosen, block], job_bytes):
             break
         chosen.append(block)
-        size_bytes += block.size_bytes
-    if not chosen:
-        return []
-    done = [block for block in inside if block.level == level]
-    if level == 2:
-        done, slices = _by_size(done)
-        chosen += _joining(done, size_bytes, job_bytes)
-        jobs = {block.committed_ms for block in slices}
-        are_due = _size(chosen + slices) >= SLICES_BYTES or (is_passed and len(jobs) > 1)
-        if are_due and _size(chosen + slices) <= job_bytes and len(chosen + slices) <= MAX_SOURCES:
-            chosen += slices
-    else:
-        chosen += _joining(done, size_bytes, job_bytes)
-    is_worth_it = len(chosen) > 1 or chosen[0].level == 1
-    return chosen if is_worth_it else []
+    return chosen
 
 
 def _by_size(hourly: Sequence[CompactionCandidate]) -> tuple[list[CompactionCandidate], list[CompactionCandidate]]:
@@ -291,6 +333,18 @@ def _joining(done: Iterable[CompactionCandidate], size_bytes: int, job_bytes: in
             most = count
         size_bytes += block.size_bytes
     return ordered[:most]
+
+
+def _fits(sources: Sequence[CompactionCandidate], job_bytes: int) -> bool:
+    return len(sources) <= MAX_SOURCES and _size(sources) <= job_bytes
+
+
+def _of_level(blocks: Iterable[CompactionCandidate], *levels: int) -> list[CompactionCandidate]:
+    return [block for block in blocks if block.level in levels]
+
+
+def _ulids(blocks: Iterable[CompactionCandidate]) -> tuple[str, ...]:
+    return tuple(sorted(block.ulid for block in blocks))
 
 
 def _size(blocks: Iterable[CompactionCandidate]) -> int:
