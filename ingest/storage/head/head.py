@@ -61,6 +61,7 @@ class Head:
         self._kinds_bytes = 0
         self._min_time_ns = 0
         self._max_time_ns = -1
+        self._view: HeadView | None = None  # reads share it, and its cached selectors, until the content changes
 
     @property
     def state(self) -> HeadState:
@@ -83,7 +84,7 @@ class Head:
                 self._series_of_kind, self._label_set_ids, self._kinds_bytes = {}, {}, 0
             elif to is HeadState.EVICTED:
                 self._symbols, self._index, self._columns = None, SeriesIndex(), HeadColumns()
-                self._identities, self._label_sets = set(), None
+                self._identities, self._label_sets, self._view = set(), None, None
                 self._min_time_ns, self._max_time_ns = 0, -1
 
     def append(self, push: PushRecord | PackedPush) -> tuple[AppendOutcome, ...]:
@@ -100,6 +101,7 @@ class Head:
             fresh = self._fresh(packed.profile_ids)
             if not any(fresh):
                 return (AppendOutcome.DUPLICATE,) * len(fresh)
+            self._view = None
             if self._symbols is None:
                 self._symbols = SymbolStore(like=packed.symbols, hash_seed=self._hash_seed)
             node_map = self._symbols.merge(packed.symbols)
@@ -116,8 +118,10 @@ class Head:
     def snapshot(self) -> HeadView:
         """Return an immutable view of the current content, which can be read without a lock."""
         with self._lock:
+            if self._view is not None:
+                return self._view
             columns = self._columns
-            return HeadView(
+            self._view = HeadView(
                 part_id=self.part_id,
                 tenant=self.tenant,
                 owner=self.owner,
@@ -130,6 +134,7 @@ class Head:
                 label_sets=None if self._label_sets is None else self._label_sets.table(),
                 groups=columns.groups,
             )
+            return self._view
 
     @property
     def row_count(self) -> int:
