@@ -2,19 +2,18 @@
 
 The ingester step replays the WAL and joins the ring before the first message, and leaves the ring at shutdown. These
 are *worker* steps, because consumer steps restart whenever the broker connection drops. The steps depend on the pool,
-so they start before the consumer receives any message and stop after it has handled the last message.
+so they start before the consumer receives any message, and can still run tasks after it has stopped.
 """
 
 from __future__ import annotations
 
 import os
-import signal
 import sys
-from functools import cache
 from typing import Any, NoReturn
 
 import structlog
 from celery import bootsteps
+from celery.concurrency import solo
 from celery.worker.state import maybe_shutdown
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -22,27 +21,17 @@ from django.core.exceptions import ImproperlyConfigured
 from ingest.adapters.catalogue.storages_bucket import warn_of_blocks
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
-from ingest.adapters.redis.queue_reader import QueueReader
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.jit.warm_up import warm_up_core_once
 from ingest.storage.files.errors import NewerFormatError
 from ingest.wiring import operations, periodic, processes, queues, rules
+from ingest.wiring.consumers import IngesterConsumers
 from ring.errors import NameInUseError
 
 log = structlog.get_logger(__name__)
 
 #: Modules of the pools that run tasks in the worker process itself. An ingester's heads must be in one process.
 POOL_MODULES = ("solo", "thread")
-_SIGNALS_AT_ONCE = 256
-
-
-@cache
-def _signals() -> int:
-    """Return a file descriptor that receives one byte per signal. Must be called from the main thread."""
-    reader, writer = os.pipe()
-    os.set_blocking(writer, False)
-    signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
-    return reader
 
 
 def _does_periodic_work(worker: Any) -> bool:
@@ -79,16 +68,15 @@ class IngesterStep(bootsteps.StartStopStep):
                 "digits or ._- characters. It must not begin with a dot or end with .read."
             )
         self._process: IngesterProcess | None = None
-        self._queues: list[QueueReader] = []
-        # An ingester consumes its queues itself, so Celery must not consume them, even if they are given on the command
-        # line.
-        for queue in (write_queue(settings.INGEST.instance_id), read_queue(settings.INGEST.instance_id)):
-            parent.app.amqp.queues.deselect(queue.removeprefix(settings.RING.key_prefix))
+        self._consumers: IngesterConsumers
+        # A thread pool would reorder the writes, and move their backlog from Redis into this process.
+        parent.pool_cls = solo.TaskPool
 
     def start(self, parent: Any) -> None:
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
         process = operations.ingester_process()
-        pushes = operations.push_queues()
+        self._consumers = IngesterConsumers(parent)
+        processes.get_ingester().queue_problem = self._consumers.queue_problem
         try:
             process.start(warm_up_core_once, processes.freeze_loaded_objects, maybe_shutdown)
         except NewerFormatError as error:
@@ -97,37 +85,25 @@ class IngesterStep(bootsteps.StartStopStep):
         except NameInUseError as error:
             _exit_as_duplicate(error)
         self._process = process
-        self._queues = [*pushes, operations.task_queue(parent.app.tasks)]
-        for queue in self._queues:
-            queue.start()
+        self._consumers.start()
         warn_of_blocks()
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
-
-    def register_with_event_loop(self, parent: Any, hub: Any) -> None:
-        """Give Celery's event loop a file descriptor to wait on, so that the loop does not poll ten times
-        per second.
-        """
-        hub.add_reader(_signals(), os.read, _signals(), _SIGNALS_AT_ONCE)
 
     def close(self, parent: Any) -> None:
         """Announce that the ingester is leaving. In a warm shutdown this runs before any step is stopped."""
         if self._process is not None:
             self._process.announce_leaving()
+            if not self._process.is_fenced:
+                self._consumers.take_over_writes()
 
     def stop(self, parent: Any) -> None:
         """Finish the pushes in progress, flush if configured, and leave the ring only if everything was uploaded."""
         if self._process is not None:
             try:
-                self._process.stop(self._close_queues)
+                self._process.stop(self._consumers.close)
             except NameInUseError as error:
                 _exit_as_duplicate(error)
             self._process = None
-
-    def _close_queues(self) -> None:
-        for queue in self._queues:
-            queue.end()
-        while self._queues:
-            self._queues.pop().close()
 
     def terminate(self, parent: Any) -> None:
         """Treat a cold shutdown like a warm shutdown, because the WAL must be closed in either case."""

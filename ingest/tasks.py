@@ -1,17 +1,20 @@
-"""The Celery tasks. Each task delegates to a use case. An ingester's tasks return before the work is done.
+"""The Celery tasks. Each task delegates to a use case.
 
-Responses go to a Redis list per caller, so no result backend is needed. Pushes are also task messages, but ingesters
-consume those directly (:mod:`ingest.adapters.write_path.push_queue`).
+Acks and responses go to a Redis list per caller, so no result backend is needed. An ingester's reads, maintenance and
+slow commands continue on their own threads after the task has returned.
 """
 
 from __future__ import annotations
 
-from celery import shared_task
+from celery import Task, shared_task
 
 from ingest.adapters.alerting.receiver_records import TEST_TASK
 from ingest.adapters.cluster.redis_commands import CONTROL_TASK
-from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK, READ_TASK
+from ingest.adapters.read_path.direct_reads import READ_TASK
+from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK
+from ingest.adapters.write_path.batch_writer import WRITE_TASK, PushMessage
 from ingest.wiring import compaction, debuginfo, operations, periodic, processes, receivers
+from ring.core.desc import MAIN_REDIS
 
 MAINTAIN_TASK = "ingest.maintain"
 TICK_TASK = "ingest.tick"
@@ -22,9 +25,19 @@ RULES_TASK = "ingest.evaluate_rules"
 FINDINGS_TASK = "ingest.judge_attention"
 
 
+@shared_task(name=WRITE_TASK, ignore_result=True, bind=True)
+def write(task: Task, batch_id: str, reply_to: str, payload_names: list[str]) -> None:
+    """Store a distributor's batch in this ingester's WAL and heads, and acknowledge it.
+
+    The payloads and the ack are on the Redis that delivered the task.
+    """
+    writer = operations.batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
+    writer.store(PushMessage(batch_id, reply_to, payload_names))
+
+
 @shared_task(name=READ_TASK, ignore_result=True)
 def read(source: str, request_name: str, reply_to: str) -> None:
-    """Run a query on this ingester's heads and local blocks."""
+    """Run a query on this ingester's heads and local blocks. It is called directly, without Celery's signals."""
     processes.ingester_worker().read(source, request_name, reply_to)
 
 

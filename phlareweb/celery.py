@@ -13,9 +13,10 @@ from typing import Any
 from phlareweb.host import server_process  # noqa: F401
 
 # isort: split
+import django
 from celery import Celery
 from celery.exceptions import SecurityWarning
-from celery.signals import setup_logging
+from celery.signals import import_modules, setup_logging
 from django.conf import settings
 
 from ingest.adapters.db.database_version import reject_newer_database
@@ -30,7 +31,12 @@ os.environ.setdefault("CELERY_SKIP_CHECKS", "1")
 # Celery warns about running as root because of pickled messages, which are not accepted here.
 warnings.filterwarnings("ignore", category=SecurityWarning)
 
-app = Celery("phlareweb")
+if settings.ROLE == "ingester":
+    # Celery's Django integration would close database and cache connections around every write, which uses neither.
+    app = Celery("phlareweb", fixups=[])
+    import_modules.connect(lambda **_kwargs: django.setup(), weak=False)
+else:
+    app = Celery("phlareweb")
 app.config_from_object("django.conf:settings", namespace="CELERY")
 
 

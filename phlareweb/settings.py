@@ -251,7 +251,9 @@ STORAGES: dict[str, dict[str, Any]] = {
 CELERY_BROKER_URL = REDIS_URL
 CELERY_BROKER_TRANSPORT = "ingest.adapters.redis.redis_broker:Transport"
 CELERY_BROKER_CONNECTION_RETRY_ON_STARTUP = True
-#: Retry forever. If a worker gave up and exited during a Redis restart, it would just be started again.
+#: Also reconnect if Redis responds with an error, as it does while a script keeps it busy.
+CELERY_BROKER_CHANNEL_ERROR_RETRY = True
+#: Retry forever. If a process gave up and exited during a Redis restart, it would just be started again.
 CELERY_BROKER_CONNECTION_MAX_RETRIES = None
 CELERY_BROKER_TRANSPORT_OPTIONS = {
     # With ack emulation, Kombu stores each delivered message in Redis for redelivery. None of our guarantees depends on
@@ -261,7 +263,11 @@ CELERY_BROKER_TRANSPORT_OPTIONS = {
     "global_keyprefix": RING.key_prefix,
     "socket_connect_timeout": 5,
     **REDIS_SOCKET_OPTIONS,
-    "health_check_interval": 25,
+    "socket_timeout": 5,
+    # A poll whose reply is this many seconds late gets a new connection, so a silent failure cannot stall a consumer.
+    "health_check_interval": 4,
+    # No task has a priority, and each level would add a key to every poll.
+    "priority_steps": [0],
 }
 CELERY_TASK_SERIALIZER = "json"
 #: Messages contain only names and numbers, never profile bytes or pickles.
@@ -273,9 +279,10 @@ CELERY_TASK_ACKS_LATE = False
 CELERY_WORKER_PREFETCH_MULTIPLIER = 1
 CELERY_WORKER_HIJACK_ROOT_LOGGER = False
 CELERY_WORKER_REDIRECT_STDOUTS = False
-#: Remote control is not needed: the ring tracks liveness, and ``/metrics`` provides statistics.
-CELERY_WORKER_ENABLE_REMOTE_CONTROL = False
-CELERY_WORKER_SEND_TASK_EVENTS = False
+CELERY_WORKER_CONSUMER = "ingest.adapters.redis.worker_consumer:WorkerConsumer"
+#: Only Celery's own tools need remote control and events: the ring tracks liveness, and ``/metrics`` has statistics.
+CELERY_WORKER_ENABLE_REMOTE_CONTROL = env.env_bool("PHLARE_CELERY_MONITORING_ENABLED", False)
+CELERY_WORKER_SEND_TASK_EVENTS = CELERY_WORKER_ENABLE_REMOTE_CONTROL
 CELERY_TIMEZONE = "UTC"
 #: The in-memory scheduler: intervals restart with the process, and there is no state file to go stale.
 CELERY_BEAT_SCHEDULER = "ingest.adapters.cluster.beat_scheduler:MonotonicScheduler"

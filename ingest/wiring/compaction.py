@@ -21,8 +21,8 @@ from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.db.database import database
 from ingest.adapters.read_path.block_cache import claim_folder
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
+from ingest.adapters.redis.task_publisher import send_task
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
 from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.maintenance.compaction.plan import PlanLimits
@@ -195,6 +195,6 @@ def _send(jobs: Sequence[int]) -> None:
     """Send jobs to the workers. Lost messages are resent later."""
     try:
         for job in jobs:
-            processes.get_redis().lpush(GENERAL_QUEUE, task_message(JOB_TASK, [job], GENERAL_QUEUE))
+            send_task(processes.get_redis(), JOB_TASK, [job], GENERAL_QUEUE)
     except redis.RedisError as error:
         log.warning("compaction_not_sent", problem=str(error))

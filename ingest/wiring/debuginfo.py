@@ -15,8 +15,8 @@ from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.files.debuginfod import download
 from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.files.symbol_reader import make_symbols
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE
+from ingest.adapters.redis.task_publisher import send_task
 from ingest.debuginfo.uploads import DebugUploads
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import UnavailableError
@@ -94,6 +94,6 @@ def _send(tenant: str, build_id: str) -> None:
 
 def _enqueue(task: str, tenant: str, build_id: str) -> None:
     try:
-        processes.get_redis().lpush(GENERAL_QUEUE, task_message(task, [tenant, build_id], GENERAL_QUEUE))
+        send_task(processes.get_redis(), task, [tenant, build_id], GENERAL_QUEUE)
     except redis.RedisError as error:
         raise UnavailableError(f"The file cannot be queued for a worker: {error}") from error

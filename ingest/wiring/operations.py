@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,11 +23,10 @@ from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.cluster.status_publisher import StatusPublisher
 from ingest.adapters.db.orm_audit import OrmAuditLog
-from ingest.adapters.read_path.task_queue import TaskQueue
 from ingest.adapters.read_path.write_times import NOTES_WRITES
-from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
-from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.adapters.write_path.batch_writer import BatchWriter
 from ingest.ingester.ingester_lock import LOCK_FILE
 from ingest.ingester.replica_files import ReplicaFiles
 from ingest.ingester.service import Ingester
@@ -139,8 +138,8 @@ def ingester_process() -> IngesterProcess:
 
 
 def _drain_pushes() -> None:
-    for queue in push_queues():
-        queue.drain(settings.INGEST.push_deadline_seconds)
+    for writer in batch_writers().values():
+        writer.drain(settings.INGEST.push_deadline_seconds)
 
 
 def _replica_runner() -> ReplicaRunner:
@@ -168,40 +167,29 @@ def _commits_on_own_redis() -> int:
     return 0
 
 
-def push_queues() -> list[PushQueue]:
-    """Return the consumers of this ingester's push queues.
+def batch_writers() -> Mapping[str, BatchWriter]:
+    """Return the writers of this ingester's push queues, by the name of their Redis.
 
     There is always a queue on the main Redis. If the ingester has its own Redis server, there is a second queue on that
-    server. The ingester is not ready while that second queue is unreadable, so a wrong password stops a rolling restart
-    at the first ingester.
+    server.
     """
-    return once("push_queues", _push_queues)
+    return once("batch_writers", _batch_writers)
 
 
-def _push_queues() -> list[PushQueue]:
+def _batch_writers() -> dict[str, BatchWriter]:
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
     runner, store = _replica_runner(), RedisRingStore(get_redis(), settings.RING.name)
 
     def record_commits() -> Command:
         return store.commits_command(ingester.instance, runner.replica.commits)
 
-    main = PushQueue(PinnedConnection(get_redis()), queue, runner.write, before_acks=record_commits)
-    if name == MAIN_REDIS:
-        return [main]
-    # The lease is on the main Redis, and these pushes must continue without that.
-    write = partial(runner.write, needs_lease=False)
-    connection = PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS))
-    own = PushQueue(connection, queue, write, before_acks=record_commits)
-    own.probe()
-    ingester.queue_problem = lambda: (
-        own.last_error and f"The ingester's queue on Redis {name} cannot be read: {own.last_error}"
-    )
-    return [main, own]
-
-
-def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:
-    """Return the consumer of this ingester's read queue. `tasks` maps task names to handlers."""
-    return TaskQueue(PinnedConnection(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
+    writers = {MAIN_REDIS: BatchWriter(PinnedConnection(get_redis()), queue, runner.write, before_acks=record_commits)}
+    if name != MAIN_REDIS:
+        # The lease is on the main Redis, and these pushes must continue without that.
+        write = partial(runner.write, needs_lease=False)
+        connection = PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS))
+        writers[name] = BatchWriter(connection, queue, write, before_acks=record_commits)
+    return writers
 
 
 def execute_command(name: str, reply_to: str) -> None:

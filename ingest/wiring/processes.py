@@ -38,11 +38,11 @@ from ingest.adapters.read_path.query_pairs import at_once
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker, IngesterWorker
 from ingest.adapters.read_path.write_times import WriteTimes
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, write_queue
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
+from ingest.adapters.redis.task_publisher import send_task
 from ingest.adapters.write_path.format_schedule import FormatSchedule
 from ingest.adapters.write_path.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.write_path.redis_acks import AckReader
@@ -483,9 +483,6 @@ def request_maintenance(flush: bool) -> tuple[str, ...]:
     redis.RedisError if the messages cannot be sent.
     """
     instances = tuple(instance.id for instance in get_ring().snapshot.instances)
-    pipeline = get_redis().pipeline(transaction=False)
     for instance in instances:
-        queue = read_address(instance)
-        pipeline.lpush(queue, task_message("ingest.maintain", [flush], queue))
-    pipeline.execute()
+        send_task(get_redis(), "ingest.maintain", [flush], read_address(instance))
     return instances

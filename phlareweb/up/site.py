@@ -23,6 +23,7 @@ _PARTS = (
     "ingest.api.grpc_process",
     "ingest.api.push_application",
     "phlareweb.web.query_application",
+    "ingest.adapters.redis.worker_consumer",
     "ingest.bootsteps",
     "ingest.tasks",
 )

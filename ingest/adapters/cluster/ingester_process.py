@@ -99,6 +99,11 @@ class IngesterProcess:
         self._status.close()
         self._end_process()
 
+    @property
+    def is_fenced(self) -> bool:
+        """Whether another process has taken the name. The queued messages are then for that process."""
+        return self._runner.replica.fenced_by is not None
+
     def announce_leaving(self) -> None:
         """Announce that the ingester is leaving, so that distributors send their pushes elsewhere."""
         if not self._leave_announced:

@@ -17,7 +17,6 @@ import msgspec
 import redis
 import structlog
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import (
     REPLY_TTL_SECONDS,
     ingester_status_key,
@@ -26,6 +25,7 @@ from ingest.adapters.redis.keys import (
     read_queue,
     reply_key,
 )
+from ingest.adapters.redis.task_publisher import send_task
 from ingest.operations.types import (
     SLOW_COMMANDS,
     ActionOutcome,
@@ -122,10 +122,8 @@ def send_command(
     Returns None after the timeout, or as soon as the periodic ``is_there`` check returns False. Raises
     redis.RedisError.
     """
-    pipeline = client.pipeline(transaction=True)
-    pipeline.set(payload_key(name), order, px=max(1, round(timeout_seconds * 1000)))
-    pipeline.lpush(queue, task_message(task, [name, reply_key(name)], queue))
-    pipeline.execute()
+    client.set(payload_key(name), order, px=max(1, round(timeout_seconds * 1000)))
+    send_task(client, task, [name, reply_key(name)], queue)
     until = time.monotonic() + timeout_seconds
     while (left := until - time.monotonic()) > 0 and is_there():
         found: Any = client.blpop([reply_key(name)], timeout=min(left, _SLICE_SECONDS))

@@ -18,9 +18,9 @@ import msgspec
 import redis
 
 from ingest.adapters.db.database import release_connection
+from ingest.adapters.read_path.direct_reads import READ_TASK, read_message
 from ingest.adapters.read_path.fair_queue import Slice, adding
 from ingest.adapters.read_path.priority import apply_priority
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.querier.ports import BUCKET, CanDoWithout
@@ -32,7 +32,6 @@ from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import LIGHT, joined, sliced
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 
-READ_TASK = "ingest.read"
 READ_BLOCKS_TASK = "ingest.read_blocks"
 
 
@@ -217,7 +216,7 @@ class RedisSources:
             name, queue = fanout.name(source), self._queue_of(source)
             fanout.keep(name, request)
             fanout.unsent.append(
-                ("LPUSH", queue, task_message(READ_TASK, [source, name, reply_key(fanout.query)], queue))
+                ("LPUSH", queue, read_message(READ_TASK, [source, name, reply_key(fanout.query)], queue))
             )
 
     def _send_to_workers(self, fanout: _Round, request: ReadRequest) -> None:
@@ -267,7 +266,7 @@ def slice_message(one: Slice) -> bytes:
     A worker of the current version takes whichever slice is next in the fair queue. A worker of an older version
     executes the slice that the message names.
     """
-    return task_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
+    return read_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
 
 
 def _source_of(label: str) -> str:

@@ -30,7 +30,7 @@ CANCEL_POLL_SECONDS = 0.25
 
 
 class IngesterWorker:
-    """Passes reads and maintenance tasks to an ingester. Pushes use :mod:`ingest.adapters.write_path.push_queue`."""
+    """Passes reads and maintenance tasks to an ingester."""
 
     def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
         self._ingester = ingester

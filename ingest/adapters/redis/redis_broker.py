@@ -6,13 +6,20 @@ connected to a server that has become a replica.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import kombu.transport.redis
+import redis
+import structlog
 from kombu.utils.url import maybe_sanitize_url
 
 from ingest.adapters.redis.redis_connections import pool_options
 
+log = structlog.get_logger(__name__)
+
+#: Retry interval while Redis is unavailable.
+RECONNECT_SECONDS = 0.5
 #: The connection options that are taken from kombu. All other options come from the URL.
 _OPTIONS = (
     "max_connections",
@@ -26,6 +33,14 @@ _OPTIONS = (
 
 class Channel(kombu.transport.redis.Channel):
     """A channel that derives its connection parameters from the URL."""
+
+    def queue_bind(self, *args: Any, **options: Any) -> None:
+        """Bind a queue, unless Redis is full: a worker must still start then, to drain it.
+
+        Tasks and broadcasts are delivered without the stored binding.
+        """
+        with suppress(redis.exceptions.OutOfMemoryError):
+            super().queue_bind(*args, **options)
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         named = {name: getattr(self, name) for name in _OPTIONS if getattr(self, name) is not None}
@@ -55,6 +70,13 @@ class Transport(kombu.transport.redis.Transport):
 
     Channel = Channel
     can_parse_url = True
+
+    def on_readable(self, fileno: int) -> None:
+        """Deliver a message to Celery. A malformed one is dropped, because its error would end the worker."""
+        try:
+            super().on_readable(fileno)
+        except (ValueError, TypeError):
+            log.exception("push_message_unreadable")
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         """Return the URL for logs."""

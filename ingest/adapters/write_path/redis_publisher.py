@@ -1,4 +1,4 @@
-"""Sends push batches to ingesters: the payloads as raw Redis strings, and one Celery message per ingester."""
+"""Sends push batches to ingesters: the payloads as raw Redis strings, and one Celery task per ingester."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import NamedTuple
 import redis
 import structlog
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
+from ingest.adapters.redis.task_publisher import publish_task
+from ingest.adapters.write_path.batch_writer import WRITE_TASK
 from ingest.adapters.write_path.metrics import count_hint
-from ingest.adapters.write_path.push_queue import WRITE_TASK
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.distributor.ports import Batch
 from ingest.profiles.record.acks import AckCode
@@ -87,9 +87,7 @@ class RedisPublisher:
             commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_ttl_seconds))
         middle = len(commands)
         for instance, names in targets.items():
-            queue = self._queue_of(instance)
-            message = task_message(WRITE_TASK, [batch.batch_id, self.reply_key, list(names)], queue)
-            commands.append(("LPUSH", queue, message))
+            publish_task(commands, WRITE_TASK, [batch.batch_id, self.reply_key, names], self._queue_of(instance))
         return _Plan(list(targets), late, hinted, slice(first, middle), slice(middle, len(commands)))
 
     def _send(self, commands: Sequence[Command]) -> list[object] | None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import redis
 
 from ingest.adapters.redis.keys import instance_of_queue, payload_key, read_queue, write_queue
-from ingest.adapters.write_path.push_queue import parse_push_message
+from ingest.adapters.write_path.batch_writer import parse_push_message
 from ingest.distributor.reroute import QueuedMessage, QueuesUnreachableError
 
 T = TypeVar("T")

@@ -12,13 +12,13 @@ import msgspec
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.api.proto import push_pb2
 from ingest.profiles.record.acks import AckCode
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.cluster.tasks import task_message
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

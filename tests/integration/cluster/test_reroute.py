@@ -13,13 +13,13 @@ import psutil
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import TICK_KEY, payload_key, read_queue, write_queue
 from ingest.profiles.record.record import encode_record
 from tests.support.cluster.cluster import Cluster, is_running, suspend, wait_for
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.marked_profiles import counted_marks
+from tests.support.cluster.tasks import task_message
 from tests.support.storage.pushes import CPU, Group, push, samples
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from ingest.adapters.read_path.redis_sources import READ_TASK
+from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.redis.keys import read_queue, write_queue
 from tests.integration.ring.conftest import Server, server
 from tests.support.cluster.cluster import suspend

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import UNUPLOADED_KEY, acks_key, new_name, payload_key, reply_key, write_queue
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.adapters.write_path.orphans import Orphans
@@ -22,6 +21,7 @@ from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.integration.ring.conftest import eventually
+from tests.support.cluster.tasks import task_message
 
 pytestmark = pytest.mark.integration
 

@@ -13,7 +13,7 @@ import redis
 from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
-from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.adapters.write_path.batch_writer import BatchWriter
 from ingest.adapters.write_path.redis_acks import AckReader
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_publisher import RedisPublisher
@@ -23,10 +23,11 @@ from ingest.ingester.committer import Committer
 from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
 from tests.integration.ring.conftest import Server
+from tests.support.cluster.tasks import write_consumer
 
 pytestmark = pytest.mark.integration
 
-#: SET and LPUSH, BRPOP, RPOP and MGET, RPUSH and EXPIRE, BLPOP, LPOP and UNLINK.
+#: SET and LPUSH, BRPOP, MGET and LRANGE, RPUSH and EXPIRE, BLPOP, LPOP and UNLINK.
 COMMANDS_A_BATCH = 10
 #: The same commands except those for the payload, which is stored once.
 COMMANDS_A_COPY = 8
@@ -59,7 +60,8 @@ def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
         stack.callback(reader.close)
         for one in instances:
             committer = Committer(one, Log(), lambda codes: None, lambda error: None)
-            queue = PushQueue(PinnedConnection(client()), write_queue(one), committer.commit)
+            writer = BatchWriter(PinnedConnection(client()), write_queue(one), committer.commit)
+            queue = write_consumer(f"unix://{server.socket}", write_queue(one), writer)
             queue.start()
             stack.callback(queue.close)
         yield batcher

@@ -11,7 +11,6 @@ import pytest
 import redis
 
 from ingest.adapters.cluster.redis_commands import RedisIngesters
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import ingester_status_key, payload_key, read_queue, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.operations.types import ActionOutcome, IngesterCommand
@@ -19,6 +18,7 @@ from ingest.profiles.record.acks import AckCode
 from ring.redis_store import RedisRingStore
 from tests.integration.worker.conftest import Machine, Worker
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.tasks import task_message
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.profiles.record.acks import AckCode
 from tests.integration.worker.conftest import Machine
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.tasks import task_message
 
 pytestmark = pytest.mark.integration
 

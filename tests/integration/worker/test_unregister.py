@@ -11,7 +11,6 @@ import pytest
 import redis
 
 from ingest.adapters.cluster.redis_commands import RedisIngesters
-from ingest.adapters.redis.celery_messages import task_message
 from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.operations.types import ActionOutcome, IngesterCommand
@@ -20,6 +19,7 @@ from ingest.profiles.record.record import encode_record
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.integration.worker.conftest import Machine, Worker
+from tests.support.cluster.tasks import task_message
 from tests.support.storage.pushes import Group, push, samples
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -11,7 +11,7 @@ import redis
 from ingest.adapters.redis.keys import acks_key, new_name, write_queue
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
-from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.adapters.write_path.batch_writer import BatchWriter
 from ingest.adapters.write_path.redis_acks import AckReader
 from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.adapters.write_path.redis_shards import RedisShardMonitor
@@ -22,6 +22,7 @@ from ingest.ingester.committer import Committer
 from ingest.profiles.record.acks import AckCode
 from ring.core.desc import Instance, RingDesc
 from ring.core.states import InstanceState
+from tests.support.cluster.tasks import write_consumer
 
 #: Timeout of every client, longer than any test waits for a push.
 TIMEOUT_SECONDS = 120.0
@@ -76,8 +77,9 @@ class ShardedWritePath:
         queues = []
         for one in instances:
             committer = Committer(one, NullLog(), lambda codes: None, lambda error: None)
-            line = PinnedConnection(self.client(self.redises.name_for(one)))
-            queues.append(PushQueue(line, write_queue(one), committer.commit))
+            name = self.redises.name_for(one)
+            writer = BatchWriter(PinnedConnection(self.client(name)), write_queue(one), committer.commit)
+            queues.append(write_consumer(self._urls[name], write_queue(one), writer))
             queues[-1].start()
             self._stack.callback(queues[-1].close)
         self._stack.callback(lambda: [queue.end() for queue in queues])

@@ -1,0 +1,100 @@
+"""The consumer of every Celery worker (``CELERY_WORKER_CONSUMER``)."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+import kombu
+import structlog
+from celery import signals
+from celery.worker.consumer import Consumer
+from celery.worker.control import inspect_command
+from celery.worker.request import Request
+from celery.worker.state import maybe_shutdown
+from vine import promise
+
+from ingest.adapters.redis.redis_broker import RECONNECT_SECONDS
+
+log = structlog.get_logger(__name__)
+
+
+class WorkerConsumer(Consumer):
+    """Reconnects promptly, and also runs the messages that other threads have consumed."""
+
+    def __init__(self, *args: Any, worker_options: dict[str, Any], task_events: bool, **options: Any) -> None:
+        if task_events:  # monitors show a worker without heartbeats as offline
+            worker_options = {**worker_options, "without_heartbeat": False}
+        super().__init__(*args, worker_options=worker_options, task_events=task_events, **options)
+        self._event_relay = _EventRelay(self)
+        #: The queues whose messages arrive through :meth:`run_message`.
+        self.threaded_queues: list[kombu.Queue] = []
+
+    def ensure_connected(self, conn: kombu.Connection) -> kombu.Connection:
+        """Retry at a constant interval. Celery's backoff would prolong an outage of Redis by up to 30 seconds."""
+        is_logged = False
+
+        def log_first_error(error: Exception, _interval: float) -> None:
+            nonlocal is_logged
+            if not is_logged:
+                log.warning("broker_unreachable", broker=conn.as_uri(), error=str(error))
+            is_logged = True
+
+        return conn.ensure_connection(
+            log_first_error, interval_start=RECONNECT_SECONDS, interval_step=0, callback=maybe_shutdown
+        )
+
+    def cancel_active_requests(self) -> None:
+        """Let running tasks finish in a cold shutdown too, unless they have their own process to terminate."""
+        if self.pool.uses_semaphore:
+            super().cancel_active_requests()
+
+    def run_message(self, message: kombu.Message, **headers: str) -> None:
+        """Run a task in the worker's pool, with Celery's signals, events and statistics. Thread-safe.
+
+        The task finds ``headers`` in its request. This also works while the event loop is blocked or has stopped.
+        """
+        request = Request(
+            message,
+            app=self.app,
+            hostname=self.hostname,
+            eventer=self._event_relay,
+            headers={**message.headers, **headers},
+        )
+        signals.task_received.send(sender=self, request=request)
+        request.send_event("task-received", name=request.name, args=request.argsrepr, kwargs=request.kwargsrepr)
+        request.execute_using_pool(self.pool)
+
+
+class _EventRelay:
+    """Passes events to the event loop, so that a task never waits for the main Redis on their account."""
+
+    #: Events that may wait for a blocked event loop. Older ones are dropped.
+    _MAX_PENDING = 1000
+
+    def __init__(self, consumer: Consumer) -> None:
+        self._consumer = consumer
+        self._pending: deque[tuple[str, dict[str, Any]]] = deque(maxlen=self._MAX_PENDING)
+        # The event loop holds one entry per promise, however often that is scheduled.
+        self._flush_later = promise(self._flush)
+
+    @property
+    def enabled(self) -> bool:
+        return self._consumer.event_dispatcher is not None
+
+    def send(self, event: str, **fields: Any) -> None:
+        self._pending.append((event, fields))
+        self._consumer.hub.call_soon(self._flush_later)
+
+    def _flush(self) -> None:
+        while self._pending and self.enabled:
+            event, fields = self._pending.popleft()
+            self._consumer.event_dispatcher.send(event, **fields)
+
+
+@inspect_command()
+def active_queues(state: Any) -> list[dict[str, Any]]:
+    """List the task queues that a worker is consuming, on any thread."""
+    consumer = state.consumer
+    of_event_loop = consumer.task_consumer.queues if consumer.task_consumer else []
+    return [queue.as_dict(recurse=True) for queue in (*of_event_loop, *consumer.threaded_queues)]

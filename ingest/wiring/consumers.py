@@ -1,0 +1,85 @@
+"""Assigns an ingester's queues to the consumers of its Celery worker.
+
+Celery's event loop consumes the push queue on the main Redis, and runs each write itself. Every other queue has a
+consumer on its own thread, so a slow disk blocks no read, and one Redis does not block another.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from django.conf import settings
+from kombu.common import ignore_errors
+
+from ingest.adapters.read_path.direct_reads import READ_TASK, ReadQueueConsumer
+from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.redis.queue_consumer import ConsumerThread, QueueConsumer, unacknowledged_queue
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.wiring.processes import get_redis
+from ring.core.desc import MAIN_REDIS
+
+
+class IngesterConsumers:
+    """The consumers of an ingester. Create them after the worker's consumer, and before that starts."""
+
+    def __init__(self, worker: Any) -> None:
+        self._app, self._celery_consumer = worker.app, worker.consumer
+        instance, prefix = settings.INGEST.instance_id, settings.RING.key_prefix
+        self._push_queue = write_queue(instance).removeprefix(prefix)
+        queues = self._app.amqp.queues
+        reads = read_queue(instance).removeprefix(prefix)
+        others = sorted(queues.consume_from.keys() - {self._push_queue, reads})
+        queues.add(unacknowledged_queue(self._push_queue))
+        queues.select([self._push_queue])
+        self._celery_consumer.threaded_queues += map(unacknowledged_queue, (reads, *others))
+        line, read = PinnedConnection(get_redis()), self._app.tasks[READ_TASK].run
+        self._threaded: list[ConsumerThread] = [
+            ReadQueueConsumer(line, read_queue(instance), read, self._celery_consumer.run_message),
+            *(self._consumer(MAIN_REDIS, queue) for queue in others),
+        ]
+        self._on_own_redis: QueueConsumer | None = None
+        if settings.QUEUE_REDIS != MAIN_REDIS:
+            self._on_own_redis = self._consumer(settings.QUEUE_REDIS, self._push_queue)
+            self._on_own_redis.probe()
+            self._threaded.append(self._on_own_redis)
+
+    def queue_problem(self) -> str:
+        """Return why the queue on the ingester's own Redis is unreadable, or an empty string.
+
+        The ingester is not ready meanwhile, so a wrong password stops a rolling restart at the first ingester.
+        """
+        if self._on_own_redis is None or not self._on_own_redis.last_error:
+            return ""
+        return f"The ingester's queue on Redis {settings.QUEUE_REDIS} cannot be read: {self._on_own_redis.last_error}"
+
+    def start(self) -> None:
+        self._celery_consumer.update_strategies()  # prepares the tasks, which Celery would do only once it is connected
+        for consumer in self._threaded:
+            consumer.start()
+
+    def take_over_writes(self) -> None:
+        """Continue the writes on a thread, because Celery stops its event loop as soon as a shutdown begins."""
+        if (task_consumer := self._celery_consumer.task_consumer) is not None:
+            # Runs the message that the last poll may have dequeued, which keeps the order of writes.
+            ignore_errors(self._celery_consumer, task_consumer.channel.close)
+        self._threaded.append(self._consumer(MAIN_REDIS, self._push_queue))
+        self._threaded[-1].start()
+
+    def close(self) -> None:
+        """Stop consuming. Dequeued messages are handled before this returns."""
+        for consumer in self._threaded:
+            consumer.end()
+        while self._threaded:
+            self._threaded.pop().close()
+
+    def _consumer(self, redis_name: str, queue: str) -> QueueConsumer:
+        broker = self._app.connection_for_read()
+        if redis_name != MAIN_REDIS:
+            shared = broker.transport_options.items()
+            options = {name: value for name, value in shared if name not in settings.REDIS_SOCKET_OPTIONS}
+            options |= settings.QUEUE_REDIS_SOCKET_OPTIONS[redis_name]
+            # Kombu would take a semicolon in a password for the start of another URL.
+            broker = self._app.connection_for_read(settings.QUEUE_REDIS_URLS[redis_name].replace(";", "%3B"))
+            broker.transport_options = options
+        return QueueConsumer(broker, queue, partial(self._celery_consumer.run_message, queue_redis=redis_name))
