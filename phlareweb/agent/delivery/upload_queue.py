@@ -8,12 +8,12 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from phlareweb.agent.delivery.pacing import UploadPacer
 from phlareweb.agent.delivery.push_client import PushError, PushRejectedError, ServerBusyError, ServerStartingError
 
 #: While the server is unavailable, the oldest requests beyond either limit are dropped.
 MAX_REQUESTS = 60
 MAX_BYTES = 32 << 20
-_FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.25, 10.0
 #: A busy server is reported only after this many attempts in a row: it is normal during a restart.
 _QUIET_ATTEMPTS = 5
 
@@ -41,6 +41,8 @@ class UploadQueue:
         self._changed = threading.Condition()
         self._attempt_start: float | None = None  #: monotonic time; None between attempts
         self._error: PushError | None = None  #: of the latest attempt
+        self._pacer = UploadPacer()
+        self._flushes = 0  #: callers that are waiting in ``flush``
         self.dropped = 0  #: requests that were rejected or evicted
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -49,6 +51,7 @@ class UploadQueue:
         with self._changed:
             dropped_before = self.dropped
             self._requests.append(_Request(body))
+            self._pacer.add_request()
             while len(self._requests) > MAX_REQUESTS or sum(len(one.body) for one in self._requests) > MAX_BYTES:
                 self._requests.popleft()
                 self.dropped += 1
@@ -73,7 +76,9 @@ class UploadQueue:
             if self._attempt_start is None:
                 self._attempt_start = time.monotonic()
                 self._changed.notify_all()
+            self._flushes += 1
             self._changed.wait_for(self._is_settled, self._attempt_start + seconds - time.monotonic())
+            self._flushes -= 1
             return (self._error or PushError(f"no response within {seconds:g} s")) if self._requests else None
 
     def _is_settled(self) -> bool:
@@ -81,26 +86,28 @@ class UploadQueue:
         return not self._requests or is_unreachable
 
     def _run(self) -> None:
-        failures = 0
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._requests)
                 request = min(self._requests, key=lambda one: max(one.failures, _QUIET_ATTEMPTS - 1))
-                self._attempt_start = time.monotonic()
+                self._attempt_start = started = time.monotonic()
+                self._pacer.start_attempt()
             error = self._attempt(request.body)
             request.failures += isinstance(error, ServerBusyError)
             is_final = error is None or isinstance(error, PushRejectedError)
-            failures = 0 if is_final else failures + 1
-            if not isinstance(error, ServerBusyError) or failures >= _QUIET_ATTEMPTS:
+            if not isinstance(error, ServerBusyError) or self._pacer.failures + 1 >= _QUIET_ATTEMPTS:
                 self._on_result(error)
             with self._changed:
                 self._error, self._attempt_start = error, None
-                self._changed.notify_all()
-                if not is_final:
-                    self._changed.wait(min(_FIRST_BACKOFF_SECONDS * 2 ** min(failures - 1, 8), _MAX_BACKOFF_SECONDS))
-                elif request in self._requests:
+                if is_final and request in self._requests:
                     self._requests.remove(request)
                     self.dropped += error is not None
+                self._changed.notify_all()
+                # An exiting program waits for a flush, which therefore is not paced.
+                response_seconds = 0.0 if self._flushes else time.monotonic() - started
+                pause_seconds = self._pacer.end_attempt(not is_final, response_seconds)
+                if pause_seconds and self._requests:
+                    self._changed.wait(pause_seconds)
 
     def _attempt(self, body: bytes) -> PushError | None:
         try:
