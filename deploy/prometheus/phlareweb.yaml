@@ -22,12 +22,26 @@ groups:
           summary: No phlareweb metrics are being scraped
           runbook: docs/how-to/runbook.md#phlarenometrics
       - alert: PhlareRequestsFail
-        expr: phlare:request_errors:rate5m / phlare:requests:rate5m > 0.05
+        expr: phlare:request_errors:rate5m{route!="(gateway)"} / phlare:requests:rate5m > 0.05
         for: 5m
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} fail"
           runbook: docs/how-to/runbook.md#phlarerequestsfail
+      - alert: PhlareOverloaded
+        expr: sum(phlare:request_errors:rate5m{route="(gateway)"}) / sum(phlare:requests:rate5m) > 0.05
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: The server is overloaded, and rejects {{ $value | humanizePercentage }} of its requests unread
+          runbook: docs/how-to/runbook.md#phlareoverloaded
+      - alert: PhlareIngesterStalled
+        expr: max by (ingester) (max_over_time(phlare_ingester_write_stall_seconds[2m])) > 5
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.ingester }} has pushes waiting, but stores none"
+          runbook: docs/how-to/runbook.md#phlareingesterstalled
       - alert: PhlareIngesterReadOnly
         expr: max by (ingester) (phlare_ingester_read_only) > 0
         for: 5m

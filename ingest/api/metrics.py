@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import lru_cache
+from http import HTTPStatus
 
 from django.conf import settings
 from prometheus_client import CollectorRegistry, Counter, Histogram
@@ -11,12 +12,14 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from ingest.access.types import Scope
 from ingest.distributor.types import Outcome, PushResult
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 from ingest.profiles.tenant_limits.limit_report import in_unit
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitKind
+from ingest.wiring.outcomes import record_request, record_shed_push
 from ingest.wiring.own_metrics import collected
 from ingest.wiring.tenants import get_tenant_settings
 
@@ -48,9 +51,20 @@ _samples = lru_cache(1024)(_SAMPLES.labels)
 _languages = lru_cache(1024)(_LANGUAGES.labels)
 
 
-def observe_request(method: str, route: str, status: int, seconds: float) -> None:
-    """Record one request. ``route`` must be a URL pattern, not a concrete path."""
+def observe_request(method: str, route: str, status: int, seconds: float, scope: Scope | None = None) -> None:
+    """Record one request. ``route`` must be a URL pattern, not a concrete path.
+
+    With the ``scope`` of a push or a query, its outcome also counts for the server's health.
+    """
     _request_seconds(method, route, status).observe(seconds)
+    record_request(scope, status, seconds)
+
+
+def observe_unread_request(method: str, route: str, status: int, seconds: float) -> None:
+    """Record a request that the web server rejected before it reached a view."""
+    observe_request(method, route, status, seconds)
+    if status == HTTPStatus.SERVICE_UNAVAILABLE:
+        record_shed_push(seconds)
 
 
 def observe_push(tenant: str, result: PushResult) -> None:

@@ -22,6 +22,20 @@ from ingest.api.prometheus import remote_write
 
 Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
+#: Where continuous senders push. File uploads are not listed, because they have their own limit.
+PUSH_PATHS = tuple(
+    f"/{path}"
+    for path in (
+        pusher.RPC.path,
+        *otlp.PROFILES.paths,
+        *otlp.METRICS.paths,
+        *ingest.PATHS,
+        *remote_write.PATHS,
+        *datadog.PATHS,
+        "api/v1/profiles",
+    )
+)
+
 
 class PlainRequest:
     """A minimal request object with only the attributes that Connect methods need.

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from ingest.operations.facts import conditions
 from ingest.operations.health_status import stop_risks
+from ingest.operations.outcomes import BUCKET_SECONDS, FAILED, MICROSECONDS, PUSHES, TOTAL, Counts
 from ingest.wiring import processes
 from ingest.wiring.health_status import get_health_watch
 
@@ -18,7 +20,8 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     latest status. With ``with_tokens``, each instance also includes its ring tokens.
     """
     view, watch = processes.get_ring_view(), get_health_watch()
-    rejecting = [name for name, report in watch.facts.reports.items() if report.rejection or report.queue_problem]
+    reports = watch.facts.reports.items()
+    rejecting = [name for name, report in reports if report.rejection or report.queue_problem or report.is_stalled]
     document: dict[str, Any] = view.status(rejecting).as_json()
     document["stale_seconds"] = view.stale_seconds()
     document["shut_down"] = view.shut_down()
@@ -29,16 +32,37 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     live = {card.member.id: card for card in view.instances()}
     risks = stop_risks(watch.facts)
     tokens = view.tokens() if with_tokens else {}
+    buckets = view.outcomes()
+    document["pushes"] = [_pushes(number, counts) for number, counts in buckets.items()]
+    conditions_by_id = conditions(watch.facts)
     for member in document["instances"]:
         card = live.get(member["id"])
         member["queue_depth"] = None if card is None else card.queue_depth
         member["read_queue_depth"] = None if card is None else card.read_queue_depth
         member["oldest_message_seconds"] = None if card is None else card.oldest_message_seconds
         member["stop_risk"] = risks.get(member["id"])
+        member["condition"] = conditions_by_id.get(member["id"])
+        member["write_latency_seconds"] = [_mean_seconds(counts, member["id"]) for counts in buckets.values()]
         member["status"] = {} if card is None else dict(card.status)
         if with_tokens:
             member["token_list"] = list(tokens.get(member["id"], ()))
     return document
+
+
+def _pushes(number: int, counts: Counts) -> dict[str, int | None]:
+    start = number * BUCKET_SECONDS
+    if not counts:
+        return {"start": start, "accepted": None, "failed": None}
+    return {
+        "start": start,
+        "accepted": counts[PUSHES, TOTAL] - counts[PUSHES, FAILED],
+        "failed": counts[PUSHES, FAILED],
+    }
+
+
+def _mean_seconds(counts: Counts, ingester: str) -> float | None:
+    acks = counts[ingester, TOTAL]
+    return round(counts[ingester, MICROSECONDS] / acks) / 1e6 if acks else None
 
 
 def with_shards(document: dict[str, Any]) -> dict[str, Any]:

@@ -170,7 +170,10 @@ class Batcher:
         max_outstanding_bytes: int,
         ttl_seconds: float,
         max_unresolved_batches: int = MAX_UNRESOLVED_BATCHES,
+        observe_ack: Callable[[str, float], None] = lambda instance, seconds: None,
     ) -> None:
+        """Create the batcher. ``observe_ack`` gets the ingester and the delay of each ack, except those of hints."""
+        self._observe_ack = observe_ack
         self._publisher = publisher
         self._new_batch_id = new_batch_id
         self._clock_seconds = clock_seconds
@@ -238,6 +241,9 @@ class Batcher:
 
     def deliver(self, ack: Ack) -> None:
         """Route one ingester's ack to the writes of its batch. Late and unknown acks are ignored."""
+        sent = self._sent.get(ack.batch_id)
+        if sent is not None and ack.instance in sent.awaiting:
+            self._observe_ack(ack.instance, self._clock_seconds() - sent.sent_at_seconds)
         self._count_ack(ack, is_late=False)
         if self._waiting:
             self._send()

@@ -83,6 +83,14 @@ class Committer:
         with self._writing:
             call()
 
+    def try_run(self, call: Callable[[], None], timeout_seconds: float) -> None:
+        """Like :meth:`run`, but do nothing if the running commit does not end within the timeout."""
+        if self._writing.acquire(timeout=timeout_seconds):
+            try:
+                call()
+            finally:
+                self._writing.release()
+
     def drain(self) -> None:
         """Wait for the running commit, and reject all later commits."""
         with self._writing:

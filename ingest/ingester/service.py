@@ -34,6 +34,8 @@ log = structlog.get_logger(__name__)
 READ_THREADS = 2
 #: Interval between progress lines during a replay.
 _PROGRESS_SECONDS = 2.0
+#: How long a check of the WAL files waits for a running commit.
+_WAL_CHECK_SECONDS = 0.5
 
 
 class Phase(StrEnum):
@@ -88,6 +90,7 @@ class IngesterStatus:
     queue_problem: str = ""  #: why it cannot read the queue on its own Redis; empty while it can
     shutdown_prepared: bool = False  #: whether the next stop uploads everything and unregisters
     failing_tenants: tuple[str, ...] = ()  #: whose last upload failed
+    write_stall_seconds: float = 0.0  #: for how long writes have been waiting without any being finished
 
     def as_dict(self) -> dict[str, object]:
         return asdict(self)
@@ -213,7 +216,8 @@ class Ingester:
         """Return whether WAL segments were deleted since the last call. Their data is then only in memory."""
         names: list[str] = []
         if self.phase is Phase.SERVING:
-            self._committer.run(lambda: names.extend(self._store.forget_missing_segments()))
+            # The caller also renews the lease, without which a hanging commit would end the reads too.
+            self._committer.try_run(lambda: names.extend(self._store.forget_missing_segments()), _WAL_CHECK_SECONDS)
         if names:
             log.error("wal_files_lost", logs=names, action="uploading their data from memory")
         return bool(names)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ingest.operations.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
+from ingest.operations.outcomes import FailureReason, Failures
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.units import counted
 from ring.core.desc import MAIN_REDIS
@@ -64,6 +65,16 @@ _OF_INGESTERS = {
         "cannot keep up with their pushes",
         'Run "phlareweb queues", and check the disk and CPU load of {first}.',
     ),
+    Condition.STALLED: (
+        "has pushes waiting, but stores none",
+        "have pushes waiting, but store none",
+        "Check the disk and CPU load of {first}. If both are normal, restart it.",
+    ),
+    Condition.SLOW: (
+        "has acknowledged its latest pushes after their deadline",
+        "have acknowledged their latest pushes after their deadline",
+        "See /ring for the write latency, and check the disk and CPU load of {first}.",
+    ),
 }
 _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
 #: Conditions that the operator caused on purpose. They are reported only if writes get too few replicas.
@@ -102,6 +113,31 @@ _OF_REDISES = {
         "Restart this process with {name} listed in {variable}.",
     ),
 }
+
+#: The explanation and the advice for requests that fail although no component is known to be down.
+_OF_FAILURES = {
+    FailureReason.OVERLOAD: (
+        "the web processes are overloaded",
+        "Add CPUs or web processes, or lower the tenants' ingestion rate limits.",
+    ),
+    FailureReason.DEADLINE: (
+        "they missed their deadline",
+        "Check the CPU load, and see /status and /ring for a slow component.",
+    ),
+    FailureReason.UNAVAILABLE: (
+        "a component was unavailable",
+        "See /status. The responses name the component.",
+    ),
+    FailureReason.INTERNAL: ("of internal errors", "See the log of the web processes."),
+}
+
+
+def failures_cause(requests: str, failures: Failures) -> HealthCause:
+    """Return the cause for failing ``requests``, which is "pushes" or "queries"."""
+    reason, advice = _OF_FAILURES[failures.reason]
+    kind = "overload" if failures.reason is FailureReason.OVERLOAD else f"failing-{requests}"
+    text = f"Recent {requests} failed ({failures.failed} of {failures.total}), mostly because {reason}."
+    return HealthCause(kind, text, advice)
 
 
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:

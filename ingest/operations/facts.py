@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from ingest.operations.identity import Mismatch
+from ingest.operations.outcomes import RecentOutcomes
 from ingest.storage.files.fs import unescape_component
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
@@ -35,6 +36,7 @@ class IngesterReport:
     queue_problem: str = ""  #: why it cannot read its queue on its own Redis
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
     failing_tenants: tuple[str, ...] = ()  #: whose uploads fail
+    is_stalled: bool = False  #: writes are waiting, and it finishes none
 
 
 EMPTY_REPORT = IngesterReport()
@@ -123,6 +125,7 @@ class HealthFacts:
     storage: StorageFacts = StorageFacts()
     roster: Roster = NO_ROSTER
     hides_tenants: bool = False  #: health needs no login, so with access control it must not name a tenant
+    outcomes: RecentOutcomes = field(default_factory=RecentOutcomes)
 
     def is_reached(self, one: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""
@@ -147,13 +150,18 @@ class Condition(StrEnum):
     UNREACHED = "unreached"  #: the Redis with its queue is down or full
     CUT_OFF = "cut-off"  #: the Redis with its queue works, but the ingester cannot read from it
     BEHIND = "behind"
+    STALLED = "stalled"
+    SLOW = "slow"  #: its latest acks were too late; the next may be in time
 
 
 #: Conditions in which an ingester serves no queries, even if the ring still lists it as readable.
 MUTE = frozenset({Condition.STARTING, Condition.SILENT})
-#: Conditions in which an ingester is sent pushes but does not store them. In all other conditions, no pushes are sent
-#: to the ingester.
-NOT_STORING = MUTE | {Condition.REJECTING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
+#: Conditions that an overload can cause.
+CONGESTED = frozenset({Condition.BEHIND, Condition.STALLED})
+#: Conditions in which an ingester is sent pushes but does not store them.
+NOT_STORING = MUTE | CONGESTED | {Condition.REJECTING, Condition.UNREACHED, Condition.CUT_OFF}
+#: Conditions in which an ingester is sent pushes, but another must not be stopped in reliance on it.
+UNRELIABLE = NOT_STORING | {Condition.SLOW}
 
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
@@ -181,4 +189,8 @@ def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
         return Condition.UNREACHED
     if report.queue_problem:
         return Condition.CUT_OFF
-    return Condition.BEHIND if report.is_behind else None
+    if report.is_stalled:
+        return Condition.STALLED
+    if report.is_behind:
+        return Condition.BEHIND
+    return Condition.SLOW if one.id in facts.outcomes.late_ingesters else None

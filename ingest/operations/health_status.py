@@ -3,7 +3,8 @@
 The status says whether pushes and queries work. If they fail, it also says since when, why, and what to do.
 
 The status is a pure function of the health facts. It uses the same availability rules as the ring's writers and readers
-(:mod:`ring.core.availability`), so it matches the outcome of a real push.
+(:mod:`ring.core.availability`), so it predicts the outcome of a real push. If requests fail all the same, their
+recent outcomes overrule that prediction.
 """
 
 from __future__ import annotations
@@ -15,8 +16,18 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
-from ingest.operations.causes import HealthCause, causes_of
-from ingest.operations.facts import MUTE, NOT_STORING, Condition, HealthFacts, Service, conditions
+from ingest.operations.causes import HealthCause, causes_of, failures_cause
+from ingest.operations.facts import (
+    CONGESTED,
+    MUTE,
+    NOT_STORING,
+    UNRELIABLE,
+    Condition,
+    HealthFacts,
+    Service,
+    conditions,
+)
+from ingest.operations.outcomes import PUSHES, QUERIES
 from ring.core.availability import Coverage, WriteShares, may_lose_a_shard, read_extent, write_shares
 from ring.core.desc import Instance, RingDesc
 from ring.core.tenant_shards import write_shard
@@ -50,13 +61,14 @@ class HealthStatus:
     summary: str
     causes: tuple[HealthCause, ...] = ()
     since_ms: int | None = None  #: Unix time at which this state began; None if healthy or unknown
+    is_congested: bool = False  #: all pushes fail, but only because ingesters do not keep up
 
     @property
     def is_ready(self) -> bool:
         """Whether a load balancer may send pushes. This is also true if only some pushes fail, because a retry may
-        succeed.
+        succeed, and during an overload, which would otherwise take all web processes out at once.
         """
-        return self.pushes is not Coverage.NONE
+        return self.pushes is not Coverage.NONE or self.is_congested
 
     @property
     def news(self) -> str:
@@ -89,7 +101,9 @@ class HealthStatus:
 
     def as_json(self) -> dict[str, Any]:
         """Return the status as JSON-serializable values."""
-        return {**asdict(self), "title": self.title, "lines": list(self.lines)}
+        fields = asdict(self)
+        del fields["is_congested"]
+        return {**fields, "title": self.title, "lines": list(self.lines)}
 
 
 def judge(facts: HealthFacts) -> HealthStatus:
@@ -109,6 +123,20 @@ def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: 
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
 
 
+def faulty_subjects(facts: HealthFacts) -> set[str]:
+    """Return the subjects of outcomes whose failures a fault explains, and which its repair will therefore excuse.
+
+    Congestion is no such fault: it comes and goes while requests keep failing.
+    """
+    found = {name: one for name, one in conditions(facts).items() if one not in {*CONGESTED, Condition.SLOW}}
+    faulty = {*found, *(name for name, report in facts.reports.items() if report.is_starting)}
+    if _pushes(facts, found, _write_shares(facts, found)) is not Coverage.ALL:
+        faulty.add(PUSHES)
+    if _queries(facts, found) is not Coverage.ALL:
+        faulty.add(QUERIES)
+    return faulty
+
+
 def stop_risks(facts: HealthFacts) -> dict[str, str]:
     """Return for each ring member why it must not be taken down now, or an empty string if that is safe.
 
@@ -118,13 +146,15 @@ def stop_risks(facts: HealthFacts) -> dict[str, str]:
     if Service.REDIS in facts.away:
         return dict.fromkeys(names, "The state of the other ingesters is unknown, because Redis does not respond.")
     member_conditions, rules = conditions(facts), facts.ring.rules
-    mute, not_storing = _in(member_conditions, MUTE), _in(member_conditions, NOT_STORING)
+    mute, not_storing = _in(member_conditions, MUTE), _in(member_conditions, UNRELIABLE)
 
     def quorum_risk(name: str) -> str:
         if read_extent(facts.ring, facts.now_ms, mute | {name}, facts.roster) is not Coverage.ALL:
             return "Queries would fail, because too few other replicas are available."
         if may_lose_a_shard(facts.ring, facts.now_ms, not_storing | {name}):
             return "Pushes would be rejected, because too few other replicas accept them."
+        if facts.outcomes.failing and name not in not_storing:
+            return "Requests are failing already, so the other replicas may not suffice."
         return ""
 
     required = facts.roster.required(rules.replication)
@@ -143,18 +173,34 @@ def stop_risks(facts: HealthFacts) -> dict[str, str]:
 
 def _judge(facts: HealthFacts) -> HealthStatus:
     found = conditions(facts)
-    shares = write_shares(
-        write_shard(facts.ring, facts.shards.tenant, facts.shards.size), facts.now_ms, _in(found, NOT_STORING)
-    )
+    shares = _write_shares(facts, found)
     causes = tuple(causes_of(facts, found, lacks_copies=shares.whole < 1.0))
     pushes, queries = _pushes(facts, found, shares), _queries(facts, found)
+    of_pushes = _describe_pushes(pushes, shares)
+    if pushes is Coverage.ALL and (failures := facts.outcomes.failing.get(PUSHES)):
+        pushes, of_pushes = Coverage.SOME, "Some pushes fail"
+        causes += (failures_cause("pushes", failures),)
+    if queries is Coverage.ALL and (failures := facts.outcomes.failing.get(QUERIES)):
+        queries = Coverage.SOME
+        causes += (failures_cause("queries", failures),)
     if causes and all(cause.passes for cause in causes):
         state = HealthState.STARTING
     elif Coverage.NONE in (pushes, queries):
         state = HealthState.DOWN
     else:
         state = HealthState.DEGRADED if causes else HealthState.OK
-    return HealthStatus(state, pushes, queries, f"{_describe_pushes(pushes, shares)}, {_QUERIES[queries]}.", causes)
+    is_congested = pushes is Coverage.NONE and _would_accept_without_congestion(facts, found)
+    return HealthStatus(state, pushes, queries, f"{of_pushes}, {_QUERIES[queries]}.", causes, is_congested=is_congested)
+
+
+def _write_shares(facts: HealthFacts, found: Mapping[str, Condition]) -> WriteShares:
+    shard = write_shard(facts.ring, facts.shards.tenant, facts.shards.size)
+    return write_shares(shard, facts.now_ms, _in(found, NOT_STORING))
+
+
+def _would_accept_without_congestion(facts: HealthFacts, found: Mapping[str, Condition]) -> bool:
+    others = {name: condition for name, condition in found.items() if condition not in CONGESTED}
+    return others != found and _pushes(facts, others, _write_shares(facts, others)) is not Coverage.NONE
 
 
 def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteShares) -> Coverage:

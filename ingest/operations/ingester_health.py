@@ -41,6 +41,7 @@ def judge_ingester(seen: IngesterObservation, probe: Component | None) -> Compon
         f"heartbeat {member.heartbeat_age_seconds:.0f} s ago",
         seen.why_not_ready,
         f"stores no pushes: {rejection}" if rejection else "",
+        "stores none of its waiting pushes" if seen.report.is_stalled else "",
         f"reads: {probe.detail}" if probe and probe.detail else "",
         f"last known state: Redis has not responded for {seen.stale_seconds:.0f} s" if seen.stale_seconds else "",
     )
@@ -54,7 +55,7 @@ def _reported_health(seen: IngesterObservation) -> Health:
     """Return the health based on the heartbeat and the status report alone."""
     if seen.report.is_starting:
         return Health.CHANGING
-    if seen.report.rejection or seen.report.queue_problem:
+    if seen.report.rejection or seen.report.queue_problem or seen.report.is_stalled:
         return Health.DOWN
     if seen.stale_seconds or seen.member.shown_state == UNHEALTHY:
         return Health.CHANGING if seen.is_young else Health.DOWN

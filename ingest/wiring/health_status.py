@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -14,6 +15,7 @@ from django.conf import settings
 from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster.health_probes import HealthLogLeader, HealthProbe
 from ingest.adapters.cluster.ingester_status import PeriodicWork, listen
+from ingest.adapters.cluster.outcome_buckets import read_buckets, share_outcomes
 from ingest.adapters.cluster.service_checks import check_database, read_storage_facts
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_records import SHARD_SIZE
@@ -23,15 +25,17 @@ from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queu
 from ingest.jit import compilation
 from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
 from ingest.operations.health import ComponentCheck, Health, HealthChecks
-from ingest.operations.health_status import HealthState, HealthStatus, judge, judge_without
+from ingest.operations.health_status import HealthState, HealthStatus, faulty_subjects, judge, judge_without
 from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.operations.outages import Outages
+from ingest.operations.outcomes import HEALTH_BUCKETS, RecentOutcomes, judge_outcomes
 from ingest.operations.storage_monitor import StorageMonitor
 from ingest.operations.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
 from ingest.wiring.access import access_problems
 from ingest.wiring.once import once
+from ingest.wiring.outcomes import RECORDER
 from ingest.wiring.queues import TICK_TTL_SECONDS
 from ingest.wiring.tenants import get_tenant_settings
 from ring.core.desc import RingDesc
@@ -117,7 +121,7 @@ def _collect_facts() -> HealthFacts:
     unprepared = access_problems()
     if tenants.write_size(DEFAULT_TENANT) is None:
         unprepared.append("The settings have not been loaded yet: the database is unavailable.")
-    return replace(
+    facts = replace(
         with_queue_redises(found, processes.get_queue_redises(), settings.INGEST.max_queue_messages),
         is_redis_full=processes.redis_rejection()() is not None,
         shards=_shards(tenants),
@@ -126,6 +130,17 @@ def _collect_facts() -> HealthFacts:
         storage=storage.facts(),
         hides_tenants=settings.ACCESS_ENABLED,
     )
+    return replace(facts, outcomes=_share_outcomes(facts))
+
+
+def _share_outcomes(facts: HealthFacts) -> RecentOutcomes:
+    """Publish this process's outcomes, and return those of all web processes."""
+    faulty = faulty_subjects(facts)
+    if Service.REDIS not in facts.away:
+        with suppress(redis.RedisError):
+            return judge_outcomes(list(share_outcomes(processes.get_redis(), RECORDER, faulty).values()))
+    RECORDER.defer(faulty)
+    return RecentOutcomes()
 
 
 def _storage_period_seconds(last: StorageFacts) -> float:
@@ -163,13 +178,14 @@ def collect_once() -> HealthFacts:
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), _now_ms(), False
     reports: Mapping[str, IngesterReport] = {}
-    several, roster = None, NO_ROSTER
+    several, roster, outcomes = None, NO_ROSTER, RecentOutcomes()
     try:
         stored = RedisRingStore(client, config.name).load()
         loaded, roster = stored.view, stored.roster
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
         statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
         reports = statuses.reports
+        outcomes = judge_outcomes(list(read_buckets(client, HEALTH_BUCKETS).values()))
         outages |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(statuses, _now_ms())
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
@@ -190,6 +206,7 @@ def collect_once() -> HealthFacts:
         _shards(tenants),
         storage=storage.facts(),
         roster=roster,
+        outcomes=outcomes,
     )
     return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 

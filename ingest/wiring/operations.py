@@ -27,6 +27,7 @@ from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.write_path.batch_writer import BatchWriter
+from ingest.adapters.write_path.stall_monitor import StallMonitor
 from ingest.ingester.ingester_lock import LOCK_FILE
 from ingest.ingester.replica_files import ReplicaFiles
 from ingest.ingester.service import Ingester
@@ -41,6 +42,7 @@ from ingest.wiring.processes import (
     get_ring,
     ingester_directory,
     named_redis,
+    queue_clients,
 )
 from ingest.wiring.queues import purge_queue, reroute_queue
 from ring.config import RingConfig
@@ -127,7 +129,7 @@ def ingester_process() -> IngesterProcess:
                 queue_redis=settings.QUEUE_REDIS,
             ),
             _replica_runner(),
-            StatusPublisher(ingester, get_redis()),
+            StatusPublisher(ingester, get_redis(), _poll_write_stall),
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
             lambda: os.kill(os.getpid(), signal.SIGTERM),
@@ -135,6 +137,19 @@ def ingester_process() -> IngesterProcess:
         )
 
     return once("ingester_process", build)
+
+
+def _poll_write_stall() -> float:
+    """Return the seconds of the longest current stall among this ingester's push queues."""
+
+    def build() -> list[StallMonitor]:
+        queue, clients = write_queue(settings.INGEST.instance_id), queue_clients()
+        writers = batch_writers().items()
+        return [StallMonitor(writer, partial(clients[name].llen, queue), time.monotonic) for name, writer in writers]
+
+    if get_ingester().queue_problem():  # the poll would only delay the status that reports this
+        return 0.0
+    return max(monitor.poll() for monitor in once("stall_monitors", build))
 
 
 def _drain_pushes() -> None:

@@ -31,7 +31,7 @@ from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucke
 from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
 from ingest.adapters.cluster.pending_uploads import PendingUploads
-from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
+from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders, catch_up
 from ingest.adapters.cluster.ring_view import RingView
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
 from ingest.adapters.read_path.query_pairs import at_once
@@ -76,6 +76,7 @@ from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
 from ingest.wiring.once import once as _once
 from ingest.wiring.once import override as _override
+from ingest.wiring.outcomes import record_ack
 from ingest.wiring.symbolization import get_native_names
 from ingest.wiring.tenants import get_redis_of_copies
 from ring.client import RingClient
@@ -161,7 +162,7 @@ def read_address(instance: str) -> str:
 
 def get_placement() -> RingPlacement:
     """Return the object that maps each series to its replica set on the ring."""
-    return RingPlacement(get_ring(), get_tenant_settings().write_size)
+    return RingPlacement(get_ring(), get_tenant_settings().write_size, partial(catch_up, get_ring()))
 
 
 def get_write_times() -> WriteTimes:
@@ -284,6 +285,7 @@ def _batcher(publisher: Publisher) -> Batcher:
         clock_seconds=time.monotonic,
         max_outstanding_bytes=settings.INGEST.max_outstanding_bytes,
         ttl_seconds=settings.INGEST.payload_keep_seconds,
+        observe_ack=record_ack,
     )
 
 

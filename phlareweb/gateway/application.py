@@ -9,6 +9,9 @@ tries to read the body instead, the read aborts the call. The gateway then recei
 endpoint allows, and calls the application again. A view must therefore have no side effects before it reads the body.
 
 This way the gateway needs no table of routes and their limits.
+
+During an overload, requests queue for a thread. A push that has waited too long is rejected unread. That bounds the
+wait of all requests, so the threads store only pushes whose clients are still waiting.
 """
 
 from __future__ import annotations
@@ -38,6 +41,11 @@ RequestObserver = Callable[[str, str, int, float], None]
 
 #: The route under which the gateway's own rejections are counted.
 ROUTE: Final = "(gateway)"
+#: The longest wait of a push for a thread. Together with the push's deadline, it is below an agent's timeout of 10 s.
+MAX_QUEUE_SECONDS: Final = 4.0
+#: These need no I/O, and have their own threads, so that they also respond while all other requests are blocked.
+_PROBE_PATHS: Final = ("/ready", "/healthz", "/api/v1/health")
+_PROBE_THREADS: Final = 4
 _DEADLINE_CHECK_SECONDS: Final = 0.5
 _RETRY_AFTER_SECONDS: Final = 2
 _BODY_ERRORS: Final = {
@@ -69,10 +77,14 @@ class _PendingInput:
 class Gateway:
     """The RSGI application of a web process."""
 
-    def __init__(self, application: WsgiApplication, settings: WebServer, observe: RequestObserver) -> None:
+    def __init__(
+        self, application: WsgiApplication, settings: WebServer, observe: RequestObserver, push_paths: tuple[str, ...]
+    ) -> None:
+        self._push_paths = push_paths
         self._application = application
         self._observe = observe
         self._threads = ThreadPool(settings.threads)
+        self._probe_threads = ThreadPool(_PROBE_THREADS)
         self._receiver = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
 
     def __rsgi_init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -89,13 +101,13 @@ class Gateway:
         body = RequestBody(self._receiver, protocol, length, empty_chunk_is_error)
         try:
             await body.receive_if_small()
-            await self._threads
+            await self._move_to_thread(scope.path)
             while not body.is_complete:
                 max_bytes = self._respond_without_body(environ, length or body.size_bytes, protocol)
                 if max_bytes is None:
                     return
                 await body.receive(max_bytes)
-                await self._threads
+                await self._move_to_thread(scope.path)
             body.release()
             self._respond_with_body(environ, body, protocol)
         except BodyError as error:
@@ -103,6 +115,16 @@ class Gateway:
             self._observe(scope.method, ROUTE, error.status.value, time.perf_counter() - started)
         finally:
             body.close()
+
+    async def _move_to_thread(self, path: str) -> None:
+        """Continue on a request thread. Raises BodyError if the request is a push that had to wait too long.
+
+        ``path`` may begin with ``PHLARE_BASE_PATH``.
+        """
+        queued_seconds = time.monotonic()
+        await (self._probe_threads if path.endswith(_PROBE_PATHS) else self._threads)
+        if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS and path.endswith(self._push_paths):
+            raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "The server is overloaded; nothing was stored. Try again.")
 
     def _check_deadlines(self, loop: asyncio.AbstractEventLoop) -> None:
         loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines, loop)
@@ -155,9 +177,10 @@ def load_gateway(module: str, settings: WebServer) -> Gateway:
     Each worker calls this function, because the import sets up Django.
     """
     application = import_module(module).application
-    from ingest.api.metrics import observe_request
+    from ingest.api.metrics import observe_unread_request
+    from ingest.api.push_application import PUSH_PATHS
 
-    return Gateway(application, settings, observe_request)
+    return Gateway(application, settings, observe_unread_request, PUSH_PATHS)
 
 
 def _announced_length(environ: dict[str, Any]) -> int | None:

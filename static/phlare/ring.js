@@ -7,6 +7,7 @@ import { Donut, describeRing } from './ring_donut.js';
 import { mayAct, showShutDown } from './ring_actions.js';
 import { turnOf } from './ring_geometry.js';
 import { Lookup } from './ring_lookup.js';
+import { showPushes } from './ring_outcomes.js';
 import { QueueHistory } from './ring_queues.js';
 import { PageState } from './state.js';
 import { Poller, showFigures } from './poller.js';
@@ -32,11 +33,14 @@ let parts = new Map(); // id -> Member
 let laidOut = '';
 const lookup = new Lookup(state, () => show());
 
+/** A heartbeat alone does not make an ingester healthy. */
+const healthyCount = (instances) => instances.filter((one) => one.healthy && one.condition !== 'stalled').length;
+
 /** Data for cards and rows. While no updates arrive, heartbeats do not age. */
 function scene() {
   return {
     now: ring.now, passedSeconds: poller.isStuck ? 0 : Math.min(poller.ageSeconds, LATE_SECONDS), timeoutSeconds: ring.heartbeat_timeout_seconds,
-    highlighted: lookup.highlighted, isOneSeries: Boolean(lookup.owners), queues, lastActions,
+    highlighted: lookup.highlighted, isOneSeries: Boolean(lookup.owners), queues, lastActions, pushes: ring.pushes,
   };
 }
 
@@ -89,11 +93,12 @@ function show() {
   setText($('revision'), ring.revision);
   showShutDown(ring.shut_down ?? []); // missing in responses of the previous version
   showSums();
+  showPushes(ring.pushes ?? []);
   layOut();
   donut.show(ring, lookup.highlighted);
   $('needle').hidden = lookup.needle === null;
   $('needle').style.rotate = `${turnOf(lookup.needle)}turn`;
-  setText($('healthy'), `${ring.healthy_count} / ${ring.instances.length}`);
+  setText($('healthy'), `${healthyCount(ring.instances)} / ${ring.instances.length}`);
   setText($('replication'), `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${counted(ring.zones.length, 'zone')}` : ''}`);
   setText($('donut-description'), describeRing(ring));
 }
@@ -105,7 +110,7 @@ function showSums() {
   const oldest = Math.max(...ring.instances.map((one) => one.oldest_message_seconds ?? -1));
   const wrong = (isWrong) => (isWrong ? 'wrong' : '');
   showFigures([
-    ['Healthy ingesters', `${ring.healthy_count} / ${ring.instances.length}`, '', wrong(ring.healthy_count < ring.instances.length)],
+    ['Healthy ingesters', `${healthyCount(ring.instances)} / ${ring.instances.length}`, '', wrong(healthyCount(ring.instances) < ring.instances.length)],
     ['Replication factor', String(ring.replication_factor), ring.zone_awareness_enabled ? `in ${counted(ring.zones.length, 'zone')}` : ''],
     ['Writable series', percent(Math.floor(ring.writable_share * 1000) / 1000), '', wrong(ring.writable_share < 1)],
     ['Ingest rate', live(rate(sum((one) => one.status.stored_profiles_per_second))), isLive ? 'profiles, all replicas' : ''],
@@ -157,7 +162,7 @@ function holder(instances) {
 function* zoneCounts() {
   for (const section of $('members').querySelectorAll('.zone')) {
     const members = ring.instances.filter((one) => one.zone === section.dataset.zone);
-    yield [`${members.filter((one) => one.healthy).length} of ${members.length} healthy`, section.querySelector('small')];
+    yield [`${healthyCount(members)} of ${members.length} healthy`, section.querySelector('small')];
   }
 }
 

@@ -4,6 +4,7 @@ import { age, ago, counted, percent, quantity, rate } from './format.js';
 import { $, setText } from './page.js';
 import { shadeOf } from './ring_donut.js';
 import { ActionBar } from './ring_actions.js';
+import { latencyLine, latencyText } from './ring_outcomes.js';
 import { corners, describeQueue } from './ring_queues.js';
 
 const known = (value, show) => (value == null ? 'unknown' : show(value));
@@ -26,7 +27,7 @@ function textsOf(one, scene) {
   const act = scene.lastActions.get(one.id);
   return {
     name: one.id,
-    state: one.shown_state + (one.read_only ? ' · READ-ONLY' : ''),
+    state: one.shown_state + (one.read_only ? ' · READ-ONLY' : '') + (one.condition === 'stalled' ? ' · STALLED' : ''),
     heartbeat: one.isAbsent ? ['unknown', 'lost'] : [ago(beat), heartbeatLevel(beat, scene.timeoutSeconds)],
     zone: one.zone || 'none',
     share: percent(one.ownership),
@@ -35,6 +36,7 @@ function textsOf(one, scene) {
     depth: known(one.queue_depth, String),
     oldest: oldest === null ? '' : age(oldest),
     queue: known(one.queue_depth, (count) => (count ? `${quantity(count)} · oldest ${known(oldest, age)}` : 'empty')),
+    latency: latencyText(one),
     queries: one.read_queue_depth ? String(one.read_queue_depth) : null,
     rate: known(status.stored_profiles_per_second, (value) => rate(value)),
     ingest: known(status.stored_profiles_per_second, (value) => rate(value, ' profiles')),
@@ -71,7 +73,7 @@ export class Member {
   }
 
   update(one, scene) {
-    this.node.className = `${this.kind} ${one.shown_state}${one.read_only ? ' read-only' : ''}${scene.highlighted && !scene.highlighted.has(one.id) ? ' outside' : ''}`;
+    this.node.className = `${this.kind} ${one.shown_state}${one.read_only ? ' read-only' : ''}${one.condition === 'stalled' ? ' stalled' : ''}${scene.highlighted && !scene.highlighted.has(one.id) ? ' outside' : ''}`;
     this.node.style.setProperty('--own', `color-mix(in srgb, var(--state, var(--dim)) ${100 * shadeOf(one)}%, transparent)`);
     this.node.style.setProperty('--share', one.ownership);
     this.actions.update(one);
@@ -90,7 +92,12 @@ export class Member {
     }
   }
 
-  draw({ id, tokens, status }, { queues, lastActions }) {
+  draw(one, { queues, lastActions, pushes, now }) {
+    const { id, tokens, status } = one;
+    const latency = latencyLine(one, pushes);
+    const latencySvg = this.node.querySelector('.latency');
+    latencySvg.firstChild.setAttribute('points', corners(latency.points, now * 1000));
+    latencySvg.ariaLabel = latency.description;
     const points = queues.of(id);
     const line = this.node.querySelector('svg');
     line.firstChild.setAttribute('points', corners(points, Date.now()));

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import redis
@@ -12,7 +12,14 @@ import redis
 from ingest.adapters.redis.keys import GENERAL_QUEUE, TICK_KEY, ingester_status_key
 from ingest.operations.causes import DISK_ADVICE
 from ingest.operations.facts import IngesterReport, Service
-from ring.core.desc import Instance
+from ring.core.desc import MAIN_REDIS, Instance
+
+#: A published status expires after this long, because older figures would be misleading.
+STATUS_TTL_SECONDS = 60
+#: An ingester is stalled if writes wait for this long, the default deadline of a push, and it finishes none.
+STALL_SECONDS = 5
+#: A hanging disk can also block the status. After this long without one, nothing shows that waiting writes are stored.
+_STALE_STATUS_SECONDS = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +38,16 @@ def listen(client: redis.Redis, members: Collection[Instance], max_queue_message
     pipeline.llen(GENERAL_QUEUE)
     for one in members:
         pipeline.get(ingester_status_key(one.id))
+        pipeline.ttl(ingester_status_key(one.id))
         pipeline.llen(one.addr)
     left_ms, waiting, *replies = pipeline.execute()
-    reports = {
-        one.id: report_from_status(parsed(status), depth > max_queue_messages)
-        for one, status, depth in zip(members, replies[0::2], replies[1::2], strict=True)
-    }
+    reports = {}
+    for one, status, ttl_seconds, depth in zip(members, replies[0::3], replies[1::3], replies[2::3], strict=True):
+        report = report_from_status(parsed(status), depth > max_queue_messages)
+        may_have_writes = depth > 0 or one.queue_redis != MAIN_REDIS
+        if may_have_writes and STATUS_TTL_SECONDS - ttl_seconds > _STALE_STATUS_SECONDS:
+            report = replace(report, is_stalled=True)
+        reports[one.id] = report
     return StatusSnapshot(reports, left_ms if left_ms >= 0 else None, waiting)
 
 
@@ -50,6 +61,7 @@ def report_from_status(status: Mapping[str, Any], is_behind: bool = False) -> In
         queue_problem=str(status.get("queue_problem", "")),
         upload_problem=str(status.get("last_error") or "") if status.get("is_upload_failing") else "",
         failing_tenants=tuple(status.get("failing_tenants", ())),
+        is_stalled=status.get("write_stall_seconds", 0) > STALL_SECONDS,
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -57,11 +58,25 @@ class _PlacementCache:
         return self.snapshot is snapshot and self.from_ms <= now_ms <= self.until_ms
 
 
+def catch_up(ring: RingClient) -> None:
+    """Read the ring's latest changes, unless Redis is unavailable."""
+    if ring.stale_since is None:
+        with suppress(redis.RedisError, RingStoreError):
+            ring.catch_up()
+
+
 class RingPlacement:
     """Places series on the ring."""
 
-    def __init__(self, ring: RingClient, shard_size: Callable[[str], int | None]) -> None:
-        """Create the placement. The callback ``shard_size`` returns a tenant's write shard size, or None if unknown."""
+    def __init__(
+        self, ring: RingClient, shard_size: Callable[[str], int | None], refresh: Callable[[], None] = lambda: None
+    ) -> None:
+        """Create the placement. The callback ``shard_size`` returns a tenant's write shard size, or None if unknown.
+
+        ``refresh`` updates the ring before a series is rejected. Another web process may have seen the missing
+        ingesters join, and have told the client that the server is ready.
+        """
+        self._refresh = refresh
         self._ring = ring
         self._shard_size = shard_size
         self._placed: _PlacementCache | None = None
@@ -70,6 +85,13 @@ class RingPlacement:
         """Return the replica set of each series in ``placements``, using the same snapshot of the ring for
         all of them.
         """
+        sets = self._current_sets(tenant, placements)
+        if NoReplicaSet not in map(type, sets):
+            return sets
+        self._refresh()
+        return self._current_sets(tenant, placements)
+
+    def _current_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
         size = self._shard_size(tenant)
         if size is None:
             return [_SETTINGS_UNKNOWN] * len(placements)
@@ -89,6 +111,13 @@ class RingPlacement:
 
     def divide(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
         """Return two values: the distinct replica sets of ``tokens``, and each token's index into that list of sets."""
+        sets, which = self._current_division(tenant, tokens)
+        if NoReplicaSet not in map(type, sets):
+            return sets, which
+        self._refresh()
+        return self._current_division(tenant, tokens)
+
+    def _current_division(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
         size = self._shard_size(tenant)
         if size is None:
             return [_SETTINGS_UNKNOWN], np.zeros(len(tokens), np.int64)

@@ -10,17 +10,16 @@ from typing import Any, NamedTuple
 
 import redis
 
-from ingest.adapters.cluster.ingester_status import parsed
+from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS, parsed
+from ingest.adapters.cluster.outcome_buckets import read_buckets
 from ingest.adapters.redis.keys import ingester_status_key, payload_key, read_queue, shut_down_key, write_queue
 from ingest.adapters.write_path.redis_queues import payload_names
 from ingest.adapters.write_path.redis_shards import RedisShardMonitor
 from ingest.ingester.service import Phase
+from ingest.operations.outcomes import SHOWN_BUCKETS, Counts
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 from ring.status import InstanceStatus, RingStatus, ring_status
-
-#: A published status expires after this long, because older figures would be misleading.
-STATUS_TTL_SECONDS = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +99,13 @@ class RingView:
             InstanceCard(member, waiting[member.id].depth, reads, waiting[member.id].age_seconds, dict(parsed(status)))
             for member, reads, status in zip(members, replies[0::2], replies[1::2], strict=True)
         ]
+
+    def outcomes(self) -> dict[int, Counts]:
+        """Return the buckets of the last minutes' outcomes. Empty if Redis is unavailable."""
+        if self._ring.stale_since is None:
+            with suppress(redis.RedisError):
+                return read_buckets(self._client, SHOWN_BUCKETS)
+        return {}
 
     def shut_down(self) -> list[str]:
         """Return the ingesters that have left the ring but are still running. Empty if Redis is unavailable."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
+from dataclasses import replace
 
 import redis
 import structlog
@@ -10,7 +12,7 @@ import structlog
 from ingest.adapters.cluster.pending_uploads import publish_oldest
 from ingest.adapters.cluster.ring_view import publish_status
 from ingest.adapters.write_path.metrics import show_status
-from ingest.ingester.service import Ingester
+from ingest.ingester.service import Ingester, Phase
 
 log = structlog.get_logger(__name__)
 
@@ -20,7 +22,8 @@ PERIOD_SECONDS = 2.0
 class StatusPublisher:
     """Publishes an ingester's status to Redis from a background thread until it is closed."""
 
-    def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
+    def __init__(self, ingester: Ingester, client: redis.Redis, poll_stall: Callable[[], float]) -> None:
+        self._poll_stall = poll_stall
         self._ingester = ingester
         self._client = client
         self._closing = threading.Event()
@@ -39,6 +42,8 @@ class StatusPublisher:
         while True:
             closing = self._closing.is_set()
             status = self._ingester.status()
+            if status.phase == Phase.SERVING:
+                status = replace(status, write_stall_seconds=self._poll_stall())
             show_status(status)
             try:
                 publish_status(self._client, self._ingester.instance, status.as_dict())

@@ -17,6 +17,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:turns:<tenant>`` | sorted set | the tenant's query slices by round | until dequeued or expired |
 | ``phlare:given-up:<query>`` | string | empty; the query was cancelled | a minute |
 | ``phlare:ingester:<id>`` | string | the ingester's latest status | a minute |
+| ``phlare:outcomes:<bucket>`` | hash | counts of pushes, queries and acks in ten seconds | five minutes |
 | ``phlare:rate:<tenant>`` | hash | token bucket of a tenant: bytes and time (us) | a minute after it is full |
 | ``phlare:series:<tenant>`` | hash | numbers of active series in this window and the one before | three windows |
 | ``phlare:series:<tenant>:<window>:<set>`` | set | 64-bit numbers of series active in a window | three windows |
@@ -170,6 +171,11 @@ def shut_down_key() -> str:
 def ingester_status_key(instance: str) -> str:
     """Key of an ingester's latest status."""
     return f"{_PREFIX}phlare:ingester:{instance}"
+
+
+def outcomes_key(bucket: int) -> str:
+    """Key of the outcomes of requests in one time bucket."""
+    return f"{_PREFIX}phlare:outcomes:{bucket}"
 
 
 def rate_key(tenant: str) -> str:

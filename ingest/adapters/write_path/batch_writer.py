@@ -76,19 +76,26 @@ class BatchWriter:
         self._before_acks = before_acks
         self._stored_ahead: list[PushMessage] = []  #: messages of the last commit whose tasks have not run yet
         self._barriers: dict[str, threading.Event] = {}
+        self.is_storing = False
+        self.finished_tasks = 0
 
     def store(self, message: PushMessage) -> None:
         """Commit a batch and ack it, unless an earlier task has done so.
 
         Raises redis.RedisError if Redis stays unavailable. This replica may then miss the batch, but others have it.
         """
-        if not message.payload_names:
-            if barrier := self._barriers.pop(message.batch_id, None):
-                barrier.set()
-        elif message in self._stored_ahead:
-            self._stored_ahead.remove(message)
-        else:
-            self._store_with_waiting(message)
+        self.is_storing = True
+        try:
+            if not message.payload_names:
+                if barrier := self._barriers.pop(message.batch_id, None):
+                    barrier.set()
+            elif message in self._stored_ahead:
+                self._stored_ahead.remove(message)
+            else:
+                self._store_with_waiting(message)
+        finally:
+            self.is_storing = False
+            self.finished_tasks += 1
 
     def drain(self, timeout_seconds: float) -> None:
         """Wait until the messages that are queued now are stored and acked. Returns at once if Redis is unavailable.

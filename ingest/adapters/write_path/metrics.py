@@ -89,6 +89,7 @@ _GAUGES = {
         "local_blocks": "Blocks on the ingester's disk.",
         "damaged_blocks": "Unreadable blocks that are quarantined on the ingester's disk.",
         "quarantine_bytes": "Bytes of quarantined blocks and WAL ranges.",
+        "write_stall_seconds": "Time for which writes have been waiting without any being finished.",
         "read_only": "1 while the ingester rejects writes because the disk is nearly full.",
     }.items()
 }

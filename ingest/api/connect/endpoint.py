@@ -54,7 +54,7 @@ def unary(
                 # Clients would misinterpret Django's HTML error page, and it would hide the cause.
                 response = error_response(as_connect_error(error, rpc.path))
             counted = response.status_code
-        observe_request(request.method or "", route, counted, time.perf_counter() - started)
+        observe_request(request.method or "", route, counted, time.perf_counter() - started, rpc.scope)
         return response
 
     view.csrf_exempt = True  # type: ignore[attr-defined]

@@ -62,7 +62,9 @@ def view(request: HttpRequest) -> HttpResponse:
     """Store the profiles of a request."""
     started = time.perf_counter()
     response = _handle(request)
-    observe_request(request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started)
+    observe_request(
+        request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started, Scope.PUSH
+    )
     return response
 
 

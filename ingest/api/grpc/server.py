@@ -150,7 +150,7 @@ class GrpcServer:
             http_status = HTTP_STATUS[failure.code]
             raise failure from None
         finally:
-            observe_request("POST", "/" + rpc.path, http_status, time.perf_counter() - started)
+            observe_request("POST", "/" + rpc.path, http_status, time.perf_counter() - started, rpc.scope)
 
     async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
         if self._pending_bytes > _MAX_PENDING_BYTES:

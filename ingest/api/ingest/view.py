@@ -43,7 +43,7 @@ def view(request: HttpRequest) -> HttpResponse:
     """Handle a push and record its request metrics."""
     started = time.perf_counter()
     response = _handle(request)
-    observe_request(request.method or "", "/ingest", response.status_code, time.perf_counter() - started)
+    observe_request(request.method or "", "/ingest", response.status_code, time.perf_counter() - started, Scope.PUSH)
     return response
 
 

@@ -55,7 +55,9 @@ class Signal:
         """Handle an export and record its request metrics."""
         started = time.perf_counter()
         response = _handle(request, self)
-        observe_request(request.method or "", "/" + self.paths[0], response.status_code, time.perf_counter() - started)
+        observe_request(
+            request.method or "", "/" + self.paths[0], response.status_code, time.perf_counter() - started, Scope.PUSH
+        )
         return response
 
 

@@ -47,6 +47,7 @@ class _DisabledError(Exception):
 class _AlertmanagerView(PrometheusView):
     """Base view that requires the query scope for reads and the admin scope for writes."""
 
+    counts_for_health = False
     reading_scope = Scope.QUERY
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:

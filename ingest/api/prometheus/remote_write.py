@@ -54,7 +54,9 @@ def view(request: HttpRequest) -> HttpResponse:
     """Handle a remote write and record its request metrics."""
     started = time.perf_counter()
     response = _handle(request)
-    observe_request(request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started)
+    observe_request(
+        request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started, Scope.PUSH
+    )
     return response
 
 

@@ -25,6 +25,8 @@ from ingest.wiring.senders import noted_senders
 class InboxView(ApiView):
     """Results of recent pushes."""
 
+    counts_for_health = False
+
     @extend_schema(
         operation_id="inbox",
         parameters=[shapes.InboxQuery],
@@ -50,6 +52,8 @@ class InboxView(ApiView):
 class InboxHoursView(ApiView):
     """Results of the last day's pushes by hour."""
 
+    counts_for_health = False
+
     @extend_schema(
         operation_id="inboxHours", responses={200: shapes.HoursResponse, 400: ErrorResponse, 503: ErrorResponse}
     )
@@ -63,6 +67,8 @@ class InboxHoursView(ApiView):
 
 class FindingsView(ApiView):
     """Possible problems with accepted pushes."""
+
+    counts_for_health = False
 
     @extend_schema(
         operation_id="inboxFindings",

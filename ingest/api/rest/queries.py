@@ -39,6 +39,8 @@ def _truncation(entries: Sized, limit: int) -> dict[str, bool]:
 class QueryView(ApiView):
     """A running query."""
 
+    counts_for_health = False
+
     @extend_schema(operation_id="giveUpQuery", responses={204: None, **_ERRORS})
     def delete(self, request: Request, query: uuid.UUID) -> HttpResponse:
         """Cancel the query that was sent with this id in the header `Phlare-Query-Id`."""

@@ -113,6 +113,8 @@ class TestResponse(serializers.Serializer):
 class ReceiversView(ApiView):
     """Receivers of alerts and releases."""
 
+    counts_for_health = False
+
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
         """Require the admin scope for adding a receiver."""
         self.scope = Scope.ADMIN if request.method == "POST" else Scope.QUERY

@@ -121,6 +121,13 @@ class InstanceResponse(serializers.Serializer):
         allow_blank=True,
         help_text="Why the instance must not be taken down now. Empty if that is safe, null if unknown.",
     )
+    condition = serializers.CharField(
+        allow_null=True, help_text="Why the instance does not store pushes in time, e.g. `stalled`. Null if it does."
+    )
+    write_latency_seconds = serializers.ListField(
+        child=serializers.FloatField(allow_null=True),
+        help_text="Mean time from sending a write to its ack, for each interval of `pushes`. Null without an ack.",
+    )
     queue_depth = serializers.IntegerField(
         allow_null=True, help_text="Number of push messages in the instance's queue. Null if unknown."
     )
@@ -132,6 +139,14 @@ class InstanceResponse(serializers.Serializer):
         help_text="Age of the oldest push in the instance's queue. Null if the queue is empty.",
     )
     status = serializers.DictField(help_text="Latest status reported by the ingester, e.g. `why_not_ready`.")
+
+
+class PushIntervalResponse(serializers.Serializer):
+    """The push requests of all web processes in ten seconds. The counts are null if no web process has reported."""
+
+    start = serializers.IntegerField(help_text="Unix seconds, by the clock of the ring store.")
+    accepted = serializers.IntegerField(allow_null=True)
+    failed = serializers.IntegerField(allow_null=True, help_text="Server errors; not clients' mistakes or limits.")
 
 
 class RingResponse(serializers.Serializer):
@@ -164,6 +179,7 @@ class RingResponse(serializers.Serializer):
     readable = serializers.BooleanField(help_text="Whether queries can currently read every acknowledged profile.")
     instances = InstanceResponse(many=True)
     absent = AbsentMemberResponse(many=True)
+    pushes = PushIntervalResponse(many=True, help_text="The last five minutes, oldest first. Empty if unknown.")
     shut_down = serializers.ListField(
         child=serializers.CharField(),
         help_text="Ingesters that have left the ring and can be restarted.",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from contextlib import AbstractContextManager, nullcontext
+from http import HTTPStatus
 from typing import Any
 from uuid import UUID
 
@@ -26,7 +27,7 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult
-from ingest.wiring.named_queries import running_query
+from ingest.wiring.named_queries import is_cancelled, running_query
 
 _MAX_JSON_BYTES = 16 * 1024
 
@@ -44,6 +45,7 @@ class ApiView(APIView):
     always_authenticates = False  #: whether credentials are required even with access control off
     takes_partial = True  #: whether its responses can mark a result as partial
     scope: Scope | None = Scope.QUERY  #: the permission required in the tenant; None if the view has no tenant
+    counts_for_health = True  #: false if the view neither stores nor queries data, although it has such a scope
     _tenants: tuple[str, ...] | None = None
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
@@ -51,11 +53,13 @@ class ApiView(APIView):
         started = time.perf_counter()
         with query_context(request):
             response = super().dispatch(request, *args, **kwargs)
+            was_cancelled = response.status_code == HTTPStatus.SERVICE_UNAVAILABLE and is_cancelled()
+        scope = self.scope if self.counts_for_health and not was_cancelled else None
         # A rejected request may have failed before all of its parameters were read.
         if self.request.unread and response.status_code < 400:
             response["Phlare-Unread-Parameters"] = unread_header(self.request.unread)
         route = request.resolver_match.route if request.resolver_match is not None else ""
-        observe_request(request.method or "", "/" + route, response.status_code, time.perf_counter() - started)
+        observe_request(request.method or "", "/" + route, response.status_code, time.perf_counter() - started, scope)
         return response
 
     def initialize_request(self, request: HttpRequest, *args: Any, **kwargs: Any) -> ApiRequest:

@@ -20,6 +20,8 @@ FILE = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
 RUNBOOK = ROOT / "docs" / "how-to" / "runbook.md"
 #: Series of a healthy server, one sample per minute in promtool's notation.
 WELL = {
+    'phlare_ingester_write_stall_seconds{ingester="a"}': "0x297 6 0x100",
+    'pyroscope_request_duration_seconds_count{route="(gateway)",status_code="503"}': "0+1x400",
     'phlare_ingester_ready{ingester="a"}': "1x400",
     'phlare_ingester_read_only{ingester="a"}': "0x400",
     'phlare_ingester_damaged_blocks{ingester="a"}': "0x400",
@@ -43,6 +45,8 @@ FAULTS = {
     "PhlareRequestsFail": {
         'pyroscope_request_duration_seconds_count{route="/push",status_code="503"}': "0+6x400",
     },
+    "PhlareOverloaded": {'pyroscope_request_duration_seconds_count{route="(gateway)",status_code="503"}': "0+9x400"},
+    "PhlareIngesterStalled": {'phlare_ingester_write_stall_seconds{ingester="a"}': "0+60x400"},
     "PhlareIngesterReadOnly": {'phlare_ingester_read_only{ingester="a"}': "1x400"},
     "PhlareRedisFillsUp": {"phlare_redis_memory_share": "0.6x400"},
     "PhlareDatabaseAway": {"phlare_tenant_settings_failures_total": "0+6x400"},

@@ -59,6 +59,9 @@ class FixedRingView:
     def tokens(self) -> dict[str, tuple[int, ...]]:
         return {one.id: one.tokens for one in self.snapshot.instances}
 
+    def outcomes(self) -> dict:
+        return {}
+
     def shut_down(self) -> list[str]:
         return []
 

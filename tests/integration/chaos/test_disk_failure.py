@@ -7,28 +7,18 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
+from tests.support.cluster.slow_ingesters import SlowIngesters
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 VICTIM = "ingester-0"
-#: Python imports a module of this name at start-up. This module slows down flushes while a trigger file exists.
-SLOW_DISK = """
-import os, time
-def slowed(flush):
-    def slow(fd):  # ingesters are forked from a process that has none of their variables yet
-        is_victim = os.environ.get("PHLARE_INSTANCE_ID") == os.environ["SLOW_DISK_OF"]
-        if is_victim and os.path.exists(os.environ["SLOW_DISK_WHILE"]):
-            time.sleep(0.5)
-        return flush(fd)
-    return slow
-os.fsync, os.fdatasync = slowed(os.fsync), slowed(os.fdatasync)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -50,16 +40,13 @@ def small_disk(folder: Path) -> Iterator[Path]:
 
 
 @pytest.fixture(scope="module")
-def cluster(folder: Path, small_disk: Path) -> Iterator[Cluster]:
-    (folder / "python").mkdir()
-    (folder / "python" / "sitecustomize.py").write_text(SLOW_DISK)
-    environment = {
-        **QUICK,
-        "PHLARE_MIN_FREE_DISK_BYTES": "0",
-        "PYTHONPATH": str(folder / "python"),
-        "SLOW_DISK_OF": VICTIM,
-        "SLOW_DISK_WHILE": str(folder / "slow"),
-    }
+def slow(folder: Path) -> SlowIngesters:
+    return SlowIngesters(folder / "python")
+
+
+@pytest.fixture(scope="module")
+def cluster(folder: Path, small_disk: Path, slow: SlowIngesters) -> Iterator[Cluster]:
+    environment = {**QUICK, "PHLARE_MIN_FREE_DISK_BYTES": "0", **slow.environment}
     made = Cluster(folder / "data", environment=environment)
     made.start()
     yield made
@@ -82,7 +69,7 @@ def test_pushes_survive_one_full_disk(cluster: Cluster, small_disk: Path) -> Non
     assert outcome.rejected == 0, outcome
 
 
-def test_pushes_survive_one_slow_disk(cluster: Cluster, folder: Path) -> None:
-    switch = folder / "slow"
-    outcome = run_fault(cluster, "a disk is slow", switch.touch, switch.unlink, fault_seconds(8, 60), ingesters=3)
+def test_pushes_survive_one_slow_disk(cluster: Cluster, slow: SlowIngesters) -> None:
+    inject = partial(slow.delay, "disk", 0.5, VICTIM)
+    outcome = run_fault(cluster, "a disk is slow", inject, slow.heal, fault_seconds(8, 60), ingesters=3)
     assert outcome.rejected == 0, outcome

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.health_audit import HealthAuditor, health
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 
 #: Faults last longer under ``make chaos`` than in the test suite.
@@ -57,22 +58,31 @@ def run_fault(
     heal: Callable[[], object],
     lasting_seconds: float,
     ingesters: int,
+    during: Callable[[HealthAuditor], object] = lambda auditor: None,
 ) -> FaultOutcome:
-    """Push, inject the fault for the given time, wait for recovery, and audit. Prints the outcome."""
+    """Push, inject the fault for the given time, wait for recovery, and audit. Prints the outcome.
+
+    The fault lasts until ``during`` has returned too.
+    """
     book = PushLedger(service=harm)
     started_ms = time.time_ns() // 1_000_000 - 1000
     cluster.wait_until_whole(ingesters)
     with Pushers(cluster, book, "harmed", pushers=8) as pushers:
         pushers.wait_for_more(_PUSHES_BEFORE, 60)
         harmed = time.monotonic()
-        inject()
-        threading.Event().wait(lasting_seconds)
-        heal()
+        try:
+            with HealthAuditor(cluster, book) as auditor:
+                inject()
+                threading.Event().wait(lasting_seconds)
+                during(auditor)
+        finally:
+            heal()
         healed = time.monotonic()
         pushers.wait_for_more(_PUSHES_AFTER, RECOVERY_SECONDS)
         cluster.wait_until_whole(ingesters, RECOVERY_SECONDS)
         wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "every queue is drained")
         recovered = time.monotonic()
+        wait_for(lambda: health(cluster)["state"] == "ok", 60, "health is ok again")
     found = audit(cluster, book, started_ms)
     outcome = FaultOutcome(
         harm=harm,

@@ -29,6 +29,7 @@ class PushLedger:
     rejected: int = 0  #: error responses and requests without a response
     answers: dict[int, int] = field(default_factory=dict)  #: count per HTTP status; 0 = no response
     last_rejection_seconds: float = 0.0  #: by the monotonic clock
+    results: list[tuple[float, bool]] = field(default_factory=list)  #: when each request ended, and its success
 
 
 class Pushers:
@@ -91,6 +92,7 @@ class Pushers:
             status = 0
         with self._lock:
             self._book.answers[status] = self._book.answers.get(status, 0) + 1
+            self._book.results.append((time.monotonic(), status == 200))
             if status == 200:
                 self._book.acknowledged.add(mark)
             else:

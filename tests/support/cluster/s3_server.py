@@ -35,6 +35,8 @@ class Gate:
         self._listener: socket.socket | None = None
         self._lock = threading.Lock()
         self._connections: set[socket.socket] = set()
+        self.is_flowing = threading.Event()  #: while it is cleared, connections hang
+        self.is_flowing.set()
 
     def open(self) -> None:
         """Accept connections."""
@@ -68,6 +70,7 @@ class Gate:
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(_COPY_BYTES):
+                self.is_flowing.wait()
                 sink.sendall(data)
         with self._lock:
             self._connections -= {source, sink}

@@ -29,7 +29,7 @@ from pathlib import Path
 import boto3
 import redis
 
-from ingest.adapters.cluster.ring_view import STATUS_TTL_SECONDS
+from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS
 from ingest.adapters.cluster.status_publisher import PERIOD_SECONDS
 from ingest.adapters.redis.keys import ingester_status_key, read_queue, write_queue
 from ingest.text.units import parse_duration

@@ -203,3 +203,16 @@ def test_previous_owner_is_queried_until_its_data_is_in_the_bucket() -> None:
     )
     assert queried(None) == {"b"}
     assert queried(NOW_MS - 4 * HOUR_MS) == {"b", "c"}
+
+
+@pytest.mark.parametrize("are_samples", [False, True])
+def test_an_outdated_ring_is_refreshed_before_a_push_is_rejected(are_samples: bool) -> None:
+    ring, newer = FixedRing(snapshot(spaced("A"))), [snapshot(spaced("AAA"))]
+
+    def refresh() -> None:
+        ring.snapshot = newer.pop()  # fails if a writable ring is refreshed too
+
+    placement = RingPlacement(ring, lambda tenant: 0, refresh)
+    for _ in range(2):
+        [found] = placement.divide(TENANT, np.arange(1))[0] if are_samples else placement.replica_sets(TENANT, ["a"])
+        assert len(found.instances) == 3

@@ -1,0 +1,96 @@
+"""Faults that leave every ingester alive and sending heartbeats. Health must follow the outcomes."""
+
+from __future__ import annotations
+
+import json
+import math
+import threading
+from functools import partial
+
+import pytest
+
+from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.fault_runs import run_fault
+from tests.support.cluster.health_audit import health
+from tests.support.cluster.slow_ingesters import SlowIngesters
+
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
+
+VICTIM = "ingester-1"
+INGESTERS = ("ingester-0", VICTIM, "ingester-2")
+
+
+@pytest.fixture(scope="module")
+def slow(tmp_path_factory):
+    return SlowIngesters(tmp_path_factory.mktemp("slow") / "python")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, slow):
+    # With so few threads, the eight pushers overload the web process as soon as the disks are slow.
+    made = Cluster(
+        tmp_path_factory.mktemp("stalls") / "data", environment={**slow.environment, "PHLARE_WEB_THREADS": "2"}
+    )
+    made.start()
+    yield made
+    made.kill_everything()
+
+
+def ring(cluster):
+    return json.loads(cluster.request("GET", "/api/v1/ring")[1])
+
+
+@pytest.mark.parametrize(("part", "seconds"), [("disk", math.inf), ("disk", 4), ("consumer", math.inf)])
+def test_an_ingester_that_stores_nothing_in_time_is_no_replica(cluster, slow, part, seconds):
+    def is_named():
+        causes = health(cluster)["causes"]
+        return any(cause["kind"] in ("stalled", "slow") and cause["ingesters"] == [VICTIM] for cause in causes)
+
+    def stop_what_is_allowed(auditor):
+        wait_for(is_named, 30, "health names the ingester")
+        members = {member["id"]: member for member in ring(cluster)["instances"]}
+        assert [name for name, member in members.items() if not member["stop_risk"]] == [VICTIM]
+        if seconds == math.inf:
+            assert members[VICTIM]["queue_depth"] > 5, "the backlog stays in Redis"
+        components = json.loads(cluster.request("GET", "/api/v1/status")[1])["components"]
+        assert "reads:" not in next(one["detail"] for one in components if one["name"] == VICTIM), "it serves reads"
+        assert all(has_succeeded for _, has_succeeded in auditor.queries)
+        cluster.kill(VICTIM)
+
+    # The fault outlasts the lease on the ingester's name, which reads need.
+    inject = partial(slow.delay, part, seconds, VICTIM)
+    outcome = run_fault(cluster, f"a {part} takes {seconds} s", inject, slow.heal, 12, 3, stop_what_is_allowed)
+    assert outcome.rejected == 0, outcome
+
+
+def test_an_overload_is_named_and_leaves_the_web_process_ready(cluster, slow):
+    def check(auditor):
+        wait_for(lambda: bool(auditor.while_failing), 120, "pushes fail for 30 s")
+        assert "overload" in {cause["kind"] for cause in auditor.while_failing[0]["causes"]}
+        assert cluster.request("GET", "/ready")[0] == 200
+
+    def failed_pushes():
+        return sum(interval["failed"] or 0 for interval in ring(cluster)["pushes"])
+
+    outcome = run_fault(cluster, "an overload", partial(slow.delay, "disk", 1.5, *INGESTERS), slow.heal, 0, 3, check)
+    assert failed_pushes() == outcome.rejected
+
+
+def test_ingesters_that_get_too_little_cpu_are_named(cluster):
+    is_healed = threading.Event()
+
+    def throttle():
+        while not is_healed.wait(0.3):
+            with cluster.halted(*INGESTERS):
+                is_healed.wait(7)
+
+    def heal():
+        is_healed.set()
+        throttler.join()
+
+    def check(auditor):
+        wait_for(lambda: len(auditor.while_failing) >= 2, 120, "pushes fail for 30 s")
+        assert {name for status in auditor.while_failing for cause in status["causes"] for name in cause["ingesters"]}
+
+    throttler = threading.Thread(target=throttle)
+    run_fault(cluster, "too little CPU", throttler.start, heal, 0, 3, check)
