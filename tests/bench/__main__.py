@@ -38,6 +38,7 @@ MODULES = (
     "tenants",
     "large_tenant",
     "end_to_end",
+    "overload",
     "redises",
     "backup",
     "access",

@@ -80,7 +80,11 @@ def request(labels: Iterable[tuple[str, str]], profile: bytes, headers: str = ""
     for name, value in labels:
         series.labels.add(name=name, value=value)
     series.samples.add(raw_profile=profile)
-    encoded = body.SerializeToString()
+    return with_head(body.SerializeToString(), headers)
+
+
+def with_head(encoded: bytes, headers: str = "") -> bytes:
+    """Return the HTTP request for an encoded push."""
     head = f"POST {PUSH_PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/proto\r\n{headers}"
     return f"{head}Content-Length: {len(encoded)}\r\n\r\n".encode() + encoded
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import itertools
 import os
 import random
 import re
@@ -12,7 +13,7 @@ import threading
 import time
 import urllib.request
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -21,6 +22,7 @@ import numpy as np
 from isal import igzip
 
 from ingest.api.proto import profile_pb2, push_pb2
+from tests.bench.load import with_head
 from tests.bench.size import sized
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.profiles.pprof_model import number
@@ -136,6 +138,15 @@ def load(folder: Path) -> list[Upload]:
     """Return the recorded uploads, without those of the worker's start and exit."""
     bodies = (path.read_bytes() for path in sorted(folder.glob("*.bin")))
     return [Upload(body) for body in list(filter(_has_calls, bodies))[2:-2]]
+
+
+def fleet_requests(uploads: Sequence[Upload], workers: int) -> Iterator[bytes]:
+    """Yield HTTP requests with the uploads of all workers in turn. Twenty workers, a service, share one encoding."""
+    services = itertools.cycle(range(workers // 20))
+    for upload, service in zip(itertools.cycle(uploads), services, strict=False):
+        request = with_head(upload.body({"service_name": f"store{service}", "pod": "worker-##"}, time.time_ns(), {}))
+        for worker in range(20):
+            yield request.replace(b"worker-##", b"worker-%02d" % worker)
 
 
 def _has_calls(body: bytes) -> bool:
