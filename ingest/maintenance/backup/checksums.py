@@ -10,11 +10,11 @@ from pathlib import Path
 
 import xxhash
 
-from ingest.maintenance.verification.check_parquet import verify_parquet
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.reader import read_meta
+from ingest.storage.files.check_parquet import verify_parquet
 
 
 def checksum(path: Path) -> str:

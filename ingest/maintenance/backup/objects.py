@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from ingest.maintenance.backup.checksums import checksum, matches, verify_block
-from ingest.maintenance.verification.check_parquet import verify_parquet
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
+from ingest.storage.files.check_parquet import verify_parquet
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.sums.manifest import is_sum_block
 

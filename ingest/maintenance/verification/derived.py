@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Protocol
 
 from ingest.maintenance.verification.check_block import check_block
-from ingest.maintenance.verification.check_parquet import verify_parquet
 from ingest.maintenance.verification.findings import BlockProblem, BlockProblemKind
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.check_parquet import verify_parquet
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.sums.reader import SumBlock
 
