@@ -128,6 +128,7 @@ def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(clu
     cluster.start()
     cluster.wait_until_whole(REPLICAS)
     wait_for(lambda: listed(cluster) == before, 120, "a worker adds the missing blocks to the catalogue")
+    wait_for(lambda: found(cluster)[1], 120, "the recovery ends")
     assert found(cluster) == (marks, True)
     damaged = f"{PREFIX}/anonymous/01ARZ3NDEKTSV4RRFFQ69G5FAV/meta.json"
     s3.client.put_object(Bucket=BUCKET, Key=damaged, Body=json.dumps({"version": 1}).encode())
