@@ -23,9 +23,15 @@ _MALLOC = {
 }
 #: Variables that Python and malloc only read at startup. A forked process inherits their effect from its parent.
 READ_AT_EXEC = {"PYTHONUNBUFFERED": "1", **{name: str(value) for name, (_, value) in _MALLOC.items()}}
-#: Stop OpenBLAS and Arrow's unused jemalloc from starting threads. These would not survive a fork, and OpenBLAS
-#: reserves tens of megabytes per core, which count towards the memory limit of a file reader.
-SINGLE_THREADED = {"OPENBLAS_NUM_THREADS": "1", "JE_ARROW_MALLOC_CONF": "background_thread:false"}
+#: Variables that native libraries read when they are imported.
+LIBRARY_SETTINGS = {
+    # Stop OpenBLAS and Arrow's unused jemalloc from starting threads. These would not survive a fork, and OpenBLAS
+    # reserves tens of megabytes per core, which count towards the memory limit of a file reader.
+    "OPENBLAS_NUM_THREADS": "1",
+    "JE_ARROW_MALLOC_CONF": "background_thread:false",
+    # Arrow's own allocator retains freed memory per thread, where numpy and Python cannot reuse it.
+    "ARROW_DEFAULT_MEMORY_POOL": os.environ.get("ARROW_DEFAULT_MEMORY_POOL", "system"),
+}
 
 
 def _tune_malloc() -> None:
@@ -42,5 +48,5 @@ if IS_INSTALLED:
     # The package directory may be read-only, and kernels cached there would remain after uninstalling.
     os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
 if os.environ.get("PHLARE_ROLE"):  # commands and tests import the entry points too
-    os.environ.update(SINGLE_THREADED)
+    os.environ.update(LIBRARY_SETTINGS)
     _tune_malloc()

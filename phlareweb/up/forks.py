@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from phlareweb.host.home import HOME
-from phlareweb.host.server_process import READ_AT_EXEC, SINGLE_THREADED
+from phlareweb.host.server_process import LIBRARY_SETTINGS, READ_AT_EXEC
 from phlareweb.up.launch import adopt_orphans, launcher
 
 FORK_SERVER = (sys.executable, "-m", "phlareweb.up.fork_server")
 #: Variables that are read once during imports. At import, prometheus_client only checks whether
 #: PROMETHEUS_MULTIPROC_DIR is set; it reads the value later.
-WHILE_LOADING = {**READ_AT_EXEC, **SINGLE_THREADED, "PROMETHEUS_MULTIPROC_DIR": os.devnull}
+WHILE_LOADING = {**READ_AT_EXEC, **LIBRARY_SETTINGS, "PROMETHEUS_MULTIPROC_DIR": os.devnull}
 #: The location of compiled kernels. A process cannot change it after loading them.
 _KERNELS = "NUMBA_CACHE_DIR"
 #: The message that the fork server sends when it is ready.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
-from phlareweb.host.server_process import READ_AT_EXEC, SINGLE_THREADED
+from phlareweb.host.server_process import LIBRARY_SETTINGS, READ_AT_EXEC
 from phlareweb.up.forks import FORK_SERVER
 from phlareweb.up.machine import Rules
 
@@ -173,7 +173,7 @@ def _task(name: str, *arguments: str) -> Process:
 
 def _fork_server() -> Process:
     rules = Rules("fork-server", _STAGE_PREPARE, _STOP_WEB)
-    return Process(rules, FORK_SERVER, Probe.FORKS, SINGLE_THREADED)
+    return Process(rules, FORK_SERVER, Probe.FORKS, LIBRARY_SETTINGS)
 
 
 def _kernels() -> Process:
