@@ -74,5 +74,10 @@ class SampleFilter:
         """Whether the filter modifies stacks."""
         return self.keep_locations > 0 or self.aggregate_callees
 
+    @property
+    def depends_on_stacks(self) -> bool:
+        """Whether the filter selects, collapses or modifies stacks."""
+        return self.picks_stacks or bool(self.function) or self.changes_stacks
+
 
 EVERY_SAMPLE = SampleFilter()

@@ -15,13 +15,14 @@ from typing import Any, Final, Literal
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from ingest.profiles.call_types import CALLS, CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cost_filter import CostFilter, CostView
-from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import Matcher
+from ingest.querier.cost_estimates import estimated_costs, leaving_out
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
+from ingest.query_executor.messages import CostsReply
 from ingest.storage.parts.costs import Costs, added, decode_costs, summed
 from ingest.time_units import NS_PER_MS
 
@@ -32,7 +33,6 @@ HOURS_OF_MONTH: Final = 730
 #: Minimum averaging period, unless the range itself is shorter. A minimum is needed because the first profile also
 #: covers time before its timestamp.
 _MIN_MS: Final = 3_600_000
-_USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 _compute: Any = pc
 
 
@@ -88,24 +88,34 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
     # Profile types are listed from raw profiles. If retention has deleted all raw profiles, the roll-ups still have the
     # costs.
-    cpu_types = [one for one in types.value if one.is_cpu_time] or [_USUAL_CPU_TYPE]
-    of_type = {one: replace(sel, profile_type=one) for one in cpu_types}
-    lists = {one: querier.costs(of_type[one], CostFilter(CostView.LIBRARIES)) for one in of_type}
-    tables = {one: added(decode_costs(reply.table) for reply in found.value) for one, found in lists.items()}
+    cpu_types = [one for one in types.value if one.is_cpu_time] or [CPU_TIME]
+    may_be_sampled = not types.value or not {CALLS, CPU_SURPLUS}.isdisjoint(types.value)
+    reads: dict[tuple[Selection, CostFilter], QueryResult[tuple[CostsReply, ...]]] = {}
+
+    def stored(of_type: Selection, view: CostFilter) -> Costs:
+        if (of_type, view) not in reads:
+            reads[of_type, view] = querier.costs(of_type, view)
+        return added(decode_costs(reply.table) for reply in reads[of_type, view].value)
+
+    def costs(of_type: Selection, view: CostFilter) -> Costs:
+        if of_type.profile_type == CPU_TIME and may_be_sampled:
+            return estimated_costs(stored, of_type, view)
+        return stored(of_type, view)
+
+    by_type, libraries = {one: replace(sel, profile_type=one) for one in cpu_types}, CostFilter(CostView.LIBRARIES)
+    tables = {one: costs(by_type[one], libraries) for one in cpu_types}
     chosen, times_ns, others = _one_type_a_service(tables)
-    results = list(lists.values())
     if choice.view is CostView.LIBRARIES:
         table = added(_without(table, others[one]) for one, table in tables.items())
     else:
-        more = [querier.costs(_leaving_out(of_type[one], others[one]), choice) for one in set(chosen.values())]
-        table = added(decode_costs(reply.table) for found in more for reply in found.value)
-        results += more
+        table = added(costs(leaving_out(by_type[one], others[one]), choice) for one in set(chosen.values()))
+    results = reads.values()
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
     from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms, query.least_ms)
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
     sources = together([types.sources, *(one.sources for one in results)])
-    return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
+    return QueryResult(report, sources, sum(reads[one, libraries].profiles for one in by_type.values()))
 
 
 def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
@@ -148,11 +158,6 @@ def _one_type_a_service(
 
 def _without(table: Costs, services: Sequence[str]) -> Costs:
     return table.filter(_compute.invert(_compute.is_in(table["service"], pa.array(services, pa.string()))))
-
-
-def _leaving_out(sel: Selection, services: Sequence[str]) -> Selection:
-    more = (Matcher(LABEL_PRIVATE_SERVICE_NAME, "!=", service) for service in sorted(services))
-    return replace(sel, matchers=(*sel.matchers, *more))
 
 
 @dataclass(frozen=True, slots=True)

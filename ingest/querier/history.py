@@ -12,12 +12,14 @@ from typing import Final, Protocol, TypeVar
 import structlog
 from pyarrow import ArrowException
 
+from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
+from ingest.querier.history_estimate import HistoryEstimate
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.query_executor.progress import current
 from ingest.storage.files.bucket import Bucket
@@ -205,6 +207,10 @@ class History:
             requested.from_ns,
             requested.until_ns,
         )
+        estimate = None
+        if query.profile_type == CPU_TIME and query.function is not None:
+            estimate = HistoryEstimate(query.function)
+            wanted = estimate.extended(wanted)
 
         def read(file: io.IOBase) -> list[HourSums]:
             return [sums for sums in read_function(file, wanted) if select_labels(query.matchers, _labels_of(sums))]
@@ -216,6 +222,8 @@ class History:
         copies = _Copies()
         for tenant, rollup, stored in self.read_each(query.tenants, requested, read, missing):
             found = _without_deleted(stored, rollup, query.profile_type, missing)
+            if estimate is not None:
+                found = [sums for sums in found if estimate.add(sums, _step_of(sums, query))]
             repeated += copies.add(tenant, rollup, found)
             if query.profile_type.is_gauge:
                 found = _with_weights(found)
@@ -223,9 +231,12 @@ class History:
                 _add(lines, sums, query)
                 if sums.present is not None:
                     present[_step_of(sums, query)].append(sums.present)
+        if estimate is not None:
+            for correction in estimate.corrections():
+                _add(lines, correction, query)
         covered_ns = {start_ms: Coverage.union(spans).length_ns for start_ms, spans in present.items()}
         made = (HistoryLine(labels, _points(steps, covered_ns)) for labels, steps in sorted(lines.items()))
-        shown = tuple(line for line in made if query.function is None or any(point.profiles for point in line.points))
+        shown = tuple(line for line in made if query.function is None or _has_function(line))
         return FunctionHistory(shown, requested, join_spans(missing, requested), join_spans(repeated, requested))
 
     def read_each(
@@ -315,6 +326,10 @@ def join_spans(spans: Iterable[Span], within: Span) -> tuple[Span, ...]:
         elif from_ms < until_ms:
             joined.append(Span(from_ms, until_ms))
     return tuple(joined)
+
+
+def _has_function(line: HistoryLine) -> bool:
+    return any(point.profiles or point.total_value for point in line.points)
 
 
 def _labels_of(sums: HourSums) -> Labels:

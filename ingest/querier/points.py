@@ -217,7 +217,7 @@ def _time_series(
     labels: Labels, cells: _Cells, best: _Best | None, start_ms: int, step_ms: int, average: bool
 ) -> TimeSeries:
     steps = sorted(cells)
-    values = [cells[step][0] / cells[step][1] if average else float(cells[step][0]) for step in steps]
+    values = [cells[step][0] / max(cells[step][1], 1) if average else float(cells[step][0]) for step in steps]
     exemplars = None if best is None else [best.get(step) for step in steps]
     return TimeSeries(labels, [start_ms + step * step_ms for step in steps], values, exemplars)
 

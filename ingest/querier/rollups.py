@@ -13,10 +13,12 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final, Protocol
 
+import msgspec
 import numpy as np
 import structlog
 from pyarrow import ArrowException
 
+from ingest.profiles.call_types import CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
@@ -33,6 +35,7 @@ from ingest.querier.rollup_costs import CostsFile, weekly_costs
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply
+from ingest.query_executor.slices import joined
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.files.bucket import Bucket, LocalBucket
@@ -55,6 +58,8 @@ _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 _AT_ONCE: Final = 8
 #: Per-process cache of roll-up results, enough for about 450 trees. Pages repeatedly query the same month.
 _CACHE_BYTES: Final = 16 << 20
+#: Bounds the memory of a query over years.
+_MAX_UNMERGED_TREES: Final = 32
 _EVER: Final = -(2**63), 2**63 - 1
 
 
@@ -92,6 +97,7 @@ class RollupResult:
 
     blocks: set[str] = field(default_factory=set)  #: blocks whose rows no longer need to be read
     rows: int = 0
+    sampled: list[ReadReply] = field(default_factory=list)  #: see ``ReadReply.sampled``
     has_hours: bool = False  #: includes deleted blocks, so the ends of the range are rounded out to whole hours
     missing: list[MissingSource] = field(default_factory=list)
     replies: tuple[ReadReply, ...] = ()
@@ -128,6 +134,7 @@ class _Sums:
     tree: StackProfile
     weight: float = 0.0
     coverage: bytes = b""
+    sampled: Sequence[ReadReply] = ()  #: see ``ReadReply.sampled``
 
 
 class RollupQuerier:
@@ -181,7 +188,8 @@ class RollupQuerier:
             if found.rows:
                 there = Coverage.union(covered).to_bytes()
                 profile = encode_stack_profile(merged)
-                found.replies = (ReadReply(rows=found.rows, profile=profile, weight=weight, coverage=there),)
+                reply = ReadReply(found.rows, profile=profile, weight=weight, coverage=there, sampled=found.sampled)
+                found.replies = (msgspec.structs.replace(reply, is_estimable=request.estimates),)
         return found
 
     def totals(self, request: ReadRequest, blocks: Collection[str]) -> dict[str, BlockTotalsResult]:
@@ -256,7 +264,7 @@ class RollupQuerier:
         read.
         """
         matchers = matchers_from_json(request.matchers)
-        profile_type = next((m.value for m in matchers if (m.name, m.op) == (LABEL_PROFILE_TYPE, "=")), None)
+        profile_type = _profile_types(request, matchers)[0]
         try:
             file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
             hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(NS_PER_HOUR, profile_type, None)]
@@ -290,11 +298,15 @@ class RollupQuerier:
             cached = self._cache.get(name)
             if cached is not None:
                 reply = decode_reply(cached)
-                return _Sums(reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage)
+                return _Sums(
+                    reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage, reply.sampled
+                )
             sums = self._read(one, query, _EVER, rows[one.block])
             if not isinstance(sums, str):
                 tree = encode_stack_profile(sums.tree)
-                reply = ReadReply(sums.rows, profile=tree, weight=sums.weight, coverage=sums.coverage)
+                reply = ReadReply(
+                    sums.rows, profile=tree, weight=sums.weight, coverage=sums.coverage, sampled=list(sums.sampled)
+                )
                 self._cache.put(name, encode_reply(reply))
             return sums
 
@@ -302,6 +314,9 @@ class RollupQuerier:
             for one, sums in zip(wanted, pool.map(read, wanted), strict=True):
                 if not isinstance(sums, str):
                     found.rows += sums.rows
+                    found.sampled += sums.sampled
+                    if len(found.sampled) > _MAX_UNMERGED_TREES:
+                        found.sampled = [joined(found.sampled)]
                     found.blocks.add(one.block)
                     found.has_hours |= one.block not in rows and sums.rows > 0
                     covered.append(Coverage.from_bytes(sums.coverage))
@@ -322,7 +337,7 @@ class RollupQuerier:
             if rows is not None and count != rows:
                 return f"covers {count} rows, but the query needs {rows}"
             if query.request.weighting is None:
-                return _Sums(count, merge_profiles(file.trees(cells)))
+                return _added_cells(file, cells, query.request.estimates)
             if rows is not None and file.gauge_version < GAUGE_VERSION:
                 return "has gauge weights that were computed by an earlier version of phlareweb"
             known = [_with_times(cell, query.interval_ns) for cell in cells]
@@ -348,6 +363,27 @@ def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> 
         for one in digests
         if one.source == BUCKET and one.part_id in whole
     }
+
+
+def _profile_types(request: ReadRequest, matchers: Sequence[Matcher]) -> list[str | None]:
+    """Return the types whose cells a request needs, its main type first. None stands for all."""
+    if request.estimates:
+        return [CPU_TIME.id, CPU_SURPLUS.id]
+    return [next((one.value for one in matchers if (one.name, one.op) == (LABEL_PROFILE_TYPE, "=")), None)]
+
+
+def _added_cells(file: FlameGraphFile, cells: Sequence[RollupCell], estimates: bool) -> _Sums:
+    """Add up cells that are no gauges. With ``estimates``, those that have a surplus are the Python profiler's."""
+    surplus = [cell for cell in cells if estimates and cell.profile_type == CPU_SURPLUS.id]
+    senders = {(cell.service, cell.labels) for cell in surplus}
+    others = [cell for cell in cells if (cell.service, cell.labels) not in senders]
+    count = sum(cell.profiles for cell in cells) - sum(cell.profiles for cell in surplus)
+    sums = _Sums(count, merge_profiles(file.trees(others)))
+    if not senders:
+        return sums
+    trees = file.trees([cell for cell in cells if (cell.service, cell.labels) in senders])
+    tree = merge_profiles(chain(trees, [empty_stack_profile()]))  # also merges the siblings that have one name
+    return replace(sums, sampled=[ReadReply(profile=encode_stack_profile(tree))])
 
 
 def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tuple[StackProfile, float]:
@@ -378,7 +414,9 @@ def _chosen(
     service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)
 
     def matching(step_ns: int) -> list[RollupCell]:
-        cells = file.cells(step_ns, equal.get(LABEL_PROFILE_TYPE), service)
+        cells = chain.from_iterable(
+            file.cells(step_ns, one, service) for one in _profile_types(query.request, matchers)
+        )
         return [cell for cell in cells if select_labels(matchers, _labels_of(cell))]
 
     start_ns, end_ns = span

@@ -17,6 +17,7 @@ from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
+from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import matchers_to_json
@@ -30,8 +31,9 @@ from ingest.profiles.stacks.frame_options import EVERY_FRAME, chosen_frames
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighted_sum import scaled
 from ingest.profiles.step_series import StepSeries
+from ingest.querier.estimates import estimating, merge_replies, point_corrections
 from ingest.querier.fanout import FanoutResult, QueryFanout
-from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing, sums_of
+from ingest.querier.observations import PROCESS_LABELS, Activity, activity_of, first_step_ms, observing
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.periods import merge_periods, periods_request
 from ingest.querier.points import (
@@ -78,7 +80,6 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import MAX_TRUNCATED
-from ingest.query_executor.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
 
@@ -94,6 +95,7 @@ class _MergedProfile:
     read: FanoutResult
     weight: float = 0.0  #: weight of a value of 1, if rows are weighted by time
     unit: float = 1.0  #: factor that converts the profile's values to result units
+    observations: Sequence[FunctionSums] = ()
 
 
 class _Comparer(Protocol):
@@ -271,8 +273,7 @@ class Querier:
             activity, reports = activity_of(points.value, step_ms), [points.sources]
         merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
         read = merged.read
-        sums = sums_of(read.replies, merged.weight)
-        side = Side(merged.profile, sums, read.rows, merged.unit, activity.process_ms, sel.is_gauge)
+        side = Side(merged.profile, merged.observations, read.rows, merged.unit, activity.process_ms, sel.is_gauge)
         return QueryResult(side, together([*reports, read.sources]), read.rows)
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
@@ -338,8 +339,8 @@ class Querier:
         check_step(step_ms)
         bounds = self._bounds(sel, required=True)
         request = self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by))
-        read = self._rows(sel, msgspec.structs.replace(request, exemplars=exemplars))
-        points = [point for reply in read.replies for point in reply.points]
+        _, read = self._estimable_rows(sel, msgspec.structs.replace(request, exemplars=exemplars))
+        points = [*(point for reply in read.replies for point in reply.points), *point_corrections(read.replies)]
         with_exemplars = exemplars is not ExemplarKind.NONE
         if sel.is_gauge:
             series = merge_gauges(_integrals(read), points, bounds[0], step_ms, limit, with_exemplars)
@@ -474,18 +475,32 @@ class Querier:
         request = self._weighted(sel, request)
         # Native frames in roll-ups are not symbolized.
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
-        read = self._rows(sel, observing(request, observe_ms) if observe_ms else request, are_sums_enough)
+        if observe_ms:
+            request = observing(request, observe_ms)
+        request, read = self._estimable_rows(sel, request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in read.replies):
             raise UnavailableError(
                 "A server process runs an older version that cannot filter by value. Try again after the upgrade."
             )
-        profile, weight = merged_profiles(read.replies)
+        profile, weight, observations = merge_replies(request, read.replies)
         if profile is None or not (read.rows or sel.over_duration):
             return _MergedProfile(empty_stack_profile(), read)
         profile = profile if symbolizer is None else symbolizer.put_in(profile, by_name)
-        return _MergedProfile(
-            profile, read, weight, weight / covered_ns(read.replies) if sel.is_gauge else weight or 1.0
-        )
+        unit = weight / covered_ns(read.replies) if sel.is_gauge else weight or 1.0
+        return _MergedProfile(profile, read, weight, unit, observations)
+
+    def _estimable_rows(
+        self, sel: Selection, request: ReadRequest, from_rollups: bool = False
+    ) -> tuple[ReadRequest, FanoutResult]:
+        """Like :meth:`_rows`, with what :mod:`ingest.querier.estimates` needs. Also return the request that was sent.
+
+        While a source runs an older version, the result has the stored values.
+        """
+        if (extended := estimating(sel, request)) is not None:
+            read = self._rows(sel, extended, from_rollups)
+            if not any(reply.prevents_estimate for reply in read.replies):
+                return extended, read
+        return request, self._rows(sel, request, from_rollups)
 
     def _weighted(self, sel: Selection, request: ReadRequest) -> ReadRequest:
         """Return the request with the time weighting that the selection needs, if any."""

@@ -6,6 +6,7 @@ of returning a result, because callers can do nothing but propagate the rejectio
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -41,6 +42,7 @@ class Selection:
     over_duration: bool = False
     #: If set, gauge profiles from longer than this before the range are not read, although they might still be valid.
     look_back_ms: int = 0
+    added_types: tuple[ProfileType, ...] = ()  #: their profiles count as if they were of ``profile_type``
 
     @property
     def is_gauge(self) -> bool:
@@ -55,6 +57,9 @@ class Selection:
         """The selection's matchers, including a matcher for the profile type if a type is set."""
         if self.profile_type is None:
             return self.matchers
+        if self.added_types:
+            any_type = "|".join(re.escape(one.id) for one in (self.profile_type, *self.added_types))
+            return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=~", any_type))
         return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=", self.profile_type.id))
 
 

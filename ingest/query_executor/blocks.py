@@ -142,5 +142,6 @@ def _cache_key(block: Block, request: ReadRequest) -> bytes:
         timestamps=request.timestamps,
         limit=request.limit,
         min_values=request.min_values,
+        estimates=request.estimates,
     )
     return hashlib.blake2b(encode_request(canonical), digest_size=16).digest()

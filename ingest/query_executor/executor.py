@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 import numpy as np
@@ -46,6 +46,7 @@ from ingest.query_executor.messages import (
     u64_bytes,
     u64_column,
 )
+from ingest.query_executor.sampled_rows import SampledRows
 from ingest.query_executor.selection import MatchingRows
 from ingest.query_executor.series_limit import TooManySeriesError, check_series
 from ingest.query_executor.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
@@ -95,6 +96,16 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
     return digested if done.damaged else msgspec.structs.replace(done, digests=digested.digests, whole=digested.whole)
 
 
+class _MergedBatch(NamedTuple):
+    """The sum of one batch of rows. The last two fields are set only with a time weighting."""
+
+    profile: StackProfile | None  #: None if the rows only add to the coverage
+    profiles: int = 0
+    functions: FunctionSums | None = None
+    unit: float = 0.0
+    coverage: Coverage | None = None
+
+
 class _Reader:
     """The execution state of one request."""
 
@@ -122,7 +133,7 @@ class _Reader:
 
     def execute(self) -> ReadReply:
         try:
-            reply = msgspec.structs.replace(self._operation(), whole=self._whole)
+            reply = msgspec.structs.replace(self._operation(), whole=self._whole, is_estimable=self._request.estimates)
         except TooManySeriesError as error:
             return ReadReply(excess=error.excess)
         return reply if self._request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
@@ -141,8 +152,7 @@ class _Reader:
             case ReadOp.MERGE:
                 if self._request.costs is not None:
                     return self._costs(self._request.costs)
-                merged = self._merge() if self._weighting is None else self._merge_weighted(self._weighting)
-                return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
+                return self._merge()
             case ReadOp.POINTS:
                 if self._request.totals:
                     return self._totals_by_leaf() if self._request.by_leaf else self._totals()
@@ -276,25 +286,26 @@ class _Reader:
         return self._request.labels if self._request.choice.band is None else None
 
     def _merge(self) -> ReadReply:
-        counted = 0
-        functions = []
+        request = unfiltered = self._request
+        if request.choice.depends_on_stacks:  # the estimate needs all stacks, so the querier filters them afterwards
+            unfiltered = msgspec.structs.replace(request, choice=EVERY_SAMPLE, by_name=False)
+        merge = _merge_batch if self._weighting is None else partial(self._merge_weighted, self._weighting)
+        sampled: list[_MergedBatch] = []
 
-        def read(part: RowSource, rows: Rows) -> StackProfile:
-            nonlocal counted
-            if (band := self._request.choice.band) is not None:
-                rows = rows.take(_in_band(part, rows, band))
-            if self._request.functions:
-                merged, sums = part.merge_functions(rows.row_index, _cells(self._request, part, rows))
-                functions.append(_function_sums_reply(sums))
-            else:
-                merged = part.merge(rows.row_index, self._request.by_name, self._request.choice)
-            counted += rows.profile_count
-            return merged
+        def read(part: RowSource, rows: Rows) -> _MergedBatch:
+            if request.estimates and (own := (classified := SampledRows(part, rows)).sampled()) is not None:
+                sampled.append(merge(unfiltered, part, own))
+                if not len(rows := classified.of_other_profilers()):
+                    return _MergedBatch(None)
+            return merge(request, part, rows)
 
-        merged = merge_profiles(self._over_profiles(read, self._merged_labels(), self._request.choice.band is not None))
-        profile = encode_stack_profile(merged) if counted else b""
-        gone = sorted(self._gone)
-        return ReadReply(rows=counted, damaged=self._damaged, gone=gone, profile=profile, functions=functions)
+        has_band = request.choice.band is not None
+        with_totals = has_band or self._weighting is not None
+        reply = _merged_reply(request, self._over_profiles(read, self._merged_labels(), with_totals))
+        if sampled:
+            nested = _merged_reply(unfiltered, sampled, has_uncounted_rows=True)
+            reply = msgspec.structs.replace(reply, rows=reply.rows + nested.rows, sampled=[nested])
+        return msgspec.structs.replace(reply, damaged=self._damaged, gone=sorted(self._gone), in_band=has_band)
 
     def _costs(self, choice: CostFilter) -> ReadReply:
         def read(part: RowSource, rows: Rows) -> list[CostsReply]:
@@ -321,48 +332,29 @@ class _Reader:
     def _is_in_range(self, rows: Rows) -> NDArray[np.bool_]:
         return (rows.time_ns >= self._request.start_ns) & (rows.time_ns < self._request.end_ns)
 
-    def _merge_weighted(self, weighting: TimeWeighting) -> ReadReply:
-        request = self._request
-        counted = 0
-        functions = []
-        covered: list[Coverage] = []
-
-        def read(part: RowSource, rows: Rows) -> tuple[StackProfile, float] | None:
-            nonlocal counted
-            timed = self._timed(weighting, part, rows)
-            if (band := request.choice.band) is not None:
-                timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
-                timed = timed.take(_in_band(part, timed.rows, band))
-            covered.append(Coverage.of(timed.start_ns, timed.end_ns))
-            timed = timed.take(np.flatnonzero(self._matches(part, timed.rows)))
-            rows, weights = timed.rows, timed.weights
-            if not len(rows):
-                return None
-            counted += int(rows.profiles[self._is_in_range(rows)].sum())
-            unit = unit_of(weights, rows.total)
-            if request.choice.span_band is not None:  # its bounds apply to the unweighted values
-                unit = float(weights.mean())
-                weights = np.full(len(rows), unit)
-            weighted = WeightedRows(part, weights / unit)
-            if request.functions:
-                profile, sums = merge_functions(weighted, rows.row_index, _cells(request, part, rows))
-                functions.append(_function_sums_reply(sums, unit))
-                return profile, unit
-            return merge_samples(weighted, rows.row_index, request.by_name, request.choice), unit
-
-        merged, weight = merge_weighted(filter(None, self._over_profiles(read, self._merged_labels())))
-        if not request.by_name:  # a compacted block repeats the stacks that its services share
-            merged = merge_profiles((merged, empty_stack_profile()))
-        coverage = Coverage.union(covered)
-        return ReadReply(
-            rows=counted,
-            damaged=self._damaged,
-            gone=sorted(self._gone),
-            profile=encode_stack_profile(merged) if coverage.length_ns else b"",
-            functions=functions,
-            weight=weight,
-            coverage=coverage.to_bytes(),
-        )
+    def _merge_weighted(
+        self, weighting: TimeWeighting, request: ReadRequest, part: RowSource, rows: Rows
+    ) -> _MergedBatch:
+        timed = self._timed(weighting, part, rows)
+        if (band := request.choice.band) is not None:
+            timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
+            timed = timed.take(_in_band(part, timed.rows, band))
+        coverage = Coverage.of(timed.start_ns, timed.end_ns)
+        timed = timed.take(np.flatnonzero(self._matches(part, timed.rows)))
+        rows, weights = timed.rows, timed.weights
+        if not len(rows):
+            return _MergedBatch(None, coverage=coverage)
+        counted = int(rows.profiles[self._is_in_range(rows)].sum())
+        unit = unit_of(weights, rows.total)
+        if request.choice.span_band is not None:  # its bounds apply to the unweighted values
+            unit = float(weights.mean())
+            weights = np.full(len(rows), unit)
+        weighted = WeightedRows(part, weights / unit)
+        if request.functions:
+            profile, sums = merge_functions(weighted, rows.row_index, _cells(request, part, rows))
+            return _MergedBatch(profile, counted, sums, unit, coverage)
+        profile = merge_samples(weighted, rows.row_index, request.by_name, request.choice)
+        return _MergedBatch(profile, counted, None, unit, coverage)
 
     def _timeline(self, add: Callable[[ReadRequest, RowSource, Rows, Timeline], int]) -> ReadReply:
         request = self._request
@@ -370,7 +362,13 @@ class _Reader:
         timeline = Timeline(tuple(request.labels) if has_points else (), partial(check_series, request))
         integrals = IntegralTimeline(request)
 
+        terms: list[Totals | None] = []
+
         def read(part: RowSource, rows: Rows) -> int:
+            if request.estimates:
+                classified = SampledRows(part, rows)
+                terms.append(classified.terms(request))
+                rows = classified.without_surplus()
             if self._weighting is not None:
                 timed = self._timed(self._weighting, part, rows)
                 rows, matches = timed.rows, self._matches(part, timed.rows)
@@ -382,7 +380,8 @@ class _Reader:
         is_plain_sum = add is add_points and self._is_plain_sum()
         counted = sum(self._over_profiles(read, request.labels if is_plain_sum else None))
         gone, points = sorted(self._gone), timeline.points() if has_points else []
-        return ReadReply(rows=counted, damaged=self._damaged, gone=gone, points=points, integrals=integrals.replies())
+        sampled = [ReadReply(totals=[TotalsReply.of(Totals.together(filter(None, terms)))])] if any(terms) else []
+        return ReadReply(counted, gone, self._damaged, points=points, integrals=integrals.replies(), sampled=sampled)
 
     def _is_plain_sum(self) -> bool:
         return self._request.exemplars is ExemplarKind.NONE and not self._request.choice.picks_samples
@@ -465,6 +464,44 @@ class _AllRowsReader(_Reader):
     def _rows_to_read(self, part: Part) -> tuple[MatchingRows, Rows]:
         matching = self._matching(part)
         return matching, matching.rows()
+
+
+def _merge_batch(request: ReadRequest, part: RowSource, rows: Rows) -> _MergedBatch:
+    if (band := request.choice.band) is not None:
+        rows = rows.take(_in_band(part, rows, band))
+    if request.functions:
+        profile, sums = part.merge_functions(rows.row_index, _cells(request, part, rows))
+        return _MergedBatch(profile, rows.profile_count, sums)
+    return _MergedBatch(part.merge(rows.row_index, request.by_name, request.choice), rows.profile_count)
+
+
+def _merged_reply(request: ReadRequest, batches: Iterable[_MergedBatch], has_uncounted_rows: bool = False) -> ReadReply:
+    """Add up the batches, one at a time."""
+    counted = 0
+    functions: list[FunctionSumsReply] = []
+    covered: list[Coverage] = []
+
+    def profiles() -> Iterator[tuple[StackProfile, float]]:
+        nonlocal counted
+        for batch in batches:
+            counted += batch.profiles
+            if batch.functions is not None:
+                functions.append(_function_sums_reply(batch.functions, batch.unit))
+            if batch.coverage is not None:
+                covered.append(batch.coverage)
+            if batch.profile is not None:
+                yield batch.profile, batch.unit
+
+    if request.time_weighting is None:
+        merged = merge_profiles(profile for profile, _ in profiles())
+        encoded = encode_stack_profile(merged) if counted or has_uncounted_rows else b""
+        return ReadReply(counted, profile=encoded, functions=functions)
+    merged, weight = merge_weighted(profiles())
+    if not request.by_name:  # a compacted block repeats the stacks that its services share
+        merged = merge_profiles((merged, empty_stack_profile()))
+    coverage = Coverage.union(covered)
+    encoded = encode_stack_profile(merged) if coverage.length_ns else b""
+    return ReadReply(counted, profile=encoded, functions=functions, weight=weight, coverage=coverage.to_bytes())
 
 
 def _in_band(part: RowSource, rows: Rows, band: Band) -> I64:

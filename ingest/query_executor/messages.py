@@ -150,6 +150,8 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead; older versions return names
     #: For a block worker: read these sum blocks instead of ``blocks``. Older versions list none of them as ``whole``.
     sums: list[BlockRef] = []
+    #: MERGE, POINTS: the matchers select CPU time and its surplus, see ``ReadReply.sampled``. Older versions ignore it.
+    estimates: bool = False
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
@@ -356,6 +358,15 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     totals: list[TotalsReply] = []
     excess: Excess | None = None  #: if set, the reply has no result
     cardinalities: list[LabelCardinality] = []
+    #: If the request ``estimates``: the sums of the Python profiler's rows. For MERGE, they are unfiltered, and not in
+    #: ``profile`` and ``functions``. For POINTS, they are ``totals``; see :mod:`ingest.query_executor.sampled_rows`.
+    sampled: list[ReadReply] = []
+    is_estimable: bool = False  #: the source has understood ``estimates``
+
+    @property
+    def prevents_estimate(self) -> bool:
+        """Whether this is a result of an older version, which has added the surplus to the CPU time."""
+        return bool(self.rows or self.profile) and not self.is_estimable
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

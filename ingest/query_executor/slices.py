@@ -64,6 +64,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         return replies[0]
     profile, weight = merged_profiles(replies)
     values = [reply.values for reply in replies if reply.values is not None]
+    sampled = _all(reply.sampled for reply in replies)
     return ReadReply(
         rows=sum(reply.rows for reply in replies),
         gone=_all(reply.gone for reply in replies),
@@ -88,6 +89,9 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         cardinalities=_all(reply.cardinalities for reply in replies),
         costs=_all(reply.costs for reply in replies),
         weights=_all(reply.weights for reply in replies),
+        sampled=[joined(sampled)] if sampled else [],
+        is_estimable=any(reply.is_estimable for reply in replies)
+        and not any(reply.prevents_estimate for reply in replies),
         in_band=all(reply.in_band for reply in replies),
         is_filtered=any(reply.is_filtered for reply in replies)
         and all(reply.is_filtered for reply in replies if reply.rows),

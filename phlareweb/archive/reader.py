@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from types import TracebackType
 from typing import Any
@@ -36,6 +36,7 @@ class Archive:
 
     The views for profiles are ``profiles``, ``whole_profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``,
     ``series``, ``blocks`` and ``locations``. The views for metrics are ``metrics`` and ``histograms``.
+    ``cpu_samples(condition)`` has CPU time by stack as flame graphs show it.
     """
 
     def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
@@ -137,7 +138,7 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.register("series_file", dataset(place, "series", parts))
     labelled = [part for part in parts if part.block.has_label_sets]
     connection.register("label_sets", dataset(place, "label_sets", labelled))
-    connection.execute(views.SENDERS.format(chosen=_chosen(wanted)))
+    connection.execute(views.SENDERS.format(chosen=_chosen_with_surplus(wanted)))
     connection.execute(views.LABELLED_SERIES)
     stacks = parts
     if wanted.service is not None or wanted.profile_type is not None:
@@ -161,8 +162,11 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.register("rows_with_label_sets", dataset(place, "profiles", with_sets))
     connection.execute(views.SERIES)
     connection.execute(views.SAMPLES)
+    for name in views.FILTERED_VIEWS:
+        connection.execute(f"CREATE VIEW {name} AS FROM all_{name} WHERE {_chosen(wanted)}")
     connection.execute(views.GAUGES)
     connection.execute(views.STACKS)
+    connection.execute(views.CPU_SAMPLES)
 
 
 def _register(
@@ -220,6 +224,12 @@ def _chosen(wanted: ArchiveFilter) -> str:
     if wanted.profile_type is not None:
         conditions.append(f"{_quoted(wanted.profile_type)} IN (profile_type, type)")
     return " AND ".join(conditions)
+
+
+def _chosen_with_surplus(wanted: ArchiveFilter) -> str:
+    if wanted.profile_type not in ("cpu", views.CPU_TIME):
+        return _chosen(wanted)
+    return f"({_chosen(wanted)}) OR ({_chosen(replace(wanted, profile_type=views.CPU_SURPLUS))})"
 
 
 def _quoted(value: str) -> str:

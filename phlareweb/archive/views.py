@@ -8,16 +8,21 @@ from __future__ import annotations
 
 from typing import Final
 
+CPU_TIME: Final = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+CPU_SURPLUS: Final = "sampling_surplus:surplus:nanoseconds::"
+#: Each of these is defined with the prefix ``all_``, where an archive of CPU time also has its surplus.
+FILTERED_VIEWS: Final = ("whole_profiles", "profiles", "series", "samples")
+
 #: One row per stored profile and sample type, with all its sample groups. ``{rows}`` is a subquery for the
 #: deduplicated rows of the files.
 WHOLE_PROFILES: Final = """
-CREATE VIEW whole_profiles AS
+CREATE VIEW all_whole_profiles AS
 SELECT s.tenant, s.service_name, s.profile_type, s.type, s.labels, make_timestamp_ns(p.time_ns) AS time, p.time_ns,
        p.duration_ns, p.period, p.total_value, p.profile_id, p.block, p.stack_ids, p."values", p.span_ids, p.trace_ids
 FROM ({rows}) p JOIN senders s USING (block, series_index)
 """
 
-PROFILES: Final = "CREATE VIEW profiles AS FROM whole_profiles"
+PROFILES: Final = "CREATE VIEW all_profiles AS FROM all_whole_profiles"
 
 #: The rows of the files if blocks have label sets, with the span and trace id of each sample. In a block with spans,
 #: a sample without one has zeros, also if its row has no span list.
@@ -38,7 +43,7 @@ FROM ({rows}) r LEFT JOIN span_lists l USING (block, span_list_id)
 #: ``ingest.profiles.labels.sample_labels``. ``firsts`` has the position of each group's first sample. Groups are not
 #: empty. It is NULL in a row with only one group, which needs no splitting.
 LABELLED_PROFILES: Final = """
-CREATE VIEW profiles AS
+CREATE VIEW all_profiles AS
 WITH bounded AS (
     SELECT *, CASE WHEN len(label_set_sizes) > 1 THEN list_where(
         generate_series(1, list_sum(label_set_sizes)::BIGINT),
@@ -108,7 +113,7 @@ FROM (
 #: One row per profile type and set of all labels, as if sample labels were stored as series. Each row has its own
 #: times and its own ``series_index``, which does not depend on the archive's filter.
 SERIES: Final = """
-CREATE VIEW series AS
+CREATE VIEW all_series AS
 WITH indexes AS (
     SELECT *, (row_number() OVER (PARTITION BY block ORDER BY series_index, label_set_id) - 1)::UINTEGER AS own_index
     FROM (SELECT block, series_index, unnest(coalesce(label_set_ids, [0])) AS label_set_id FROM series_file)
@@ -178,13 +183,13 @@ FROM measured JOIN processes USING (tenant, labels) JOIN holds USING (tenant, pr
 
 #: One row per stack of a profile. The files store a missing span or trace id as zeros, which become NULL.
 SAMPLES: Final = """
-CREATE VIEW samples AS
+CREATE VIEW all_samples AS
 SELECT * REPLACE (nullif(span_id, 0) AS span_id, nullif(trace_id, repeat('\\x00', 16)::BLOB) AS trace_id)
 FROM (
     SELECT tenant, service_name, profile_type, type, labels, time, time_ns, profile_id, block,
            unnest(stack_ids) AS stack_id, unnest("values") AS value,
            unnest(span_ids) AS span_id, unnest(trace_ids) AS trace_id
-    FROM profiles
+    FROM all_profiles
 )
 """
 
@@ -265,4 +270,25 @@ way AS (
     FROM way w JOIN nodes n ON n.block = w.block AND n.parent_id = w.stack_id
 )
 SELECT block, stack_id, functions FROM way
+"""
+
+#: The samples of CPU time that meet a condition, as a flame graph counts them. This reimplements
+#: ``ingest.profiles.cpu_estimate``; a test compares the two. ``root`` is NULL for the stacks that are not scaled.
+CPU_SAMPLES: Final = f"""
+CREATE MACRO cpu_samples(condition) AS TABLE
+WITH selected AS (
+    SELECT *, CASE WHEN type = 'surplus' OR labels['process'] IS NOT NULL
+        THEN nullif(coalesce(functions[1], ''), '[not sampled]') END AS root
+    FROM (FROM all_samples WHERE profile_type IN ('{CPU_TIME}', '{CPU_SURPLUS}') AND condition)
+         JOIN stacks USING (block, stack_id)
+),
+scale AS (
+    SELECT coalesce(sum(value) FILTER (type = 'cpu'), 0)
+           / nullif(sum(value) FILTER (root NOT IN ('[between samples]', '[surplus]')), 0) AS factor
+    FROM selected WHERE root IS NOT NULL
+)
+SELECT tenant, service_name, labels, time, time_ns, functions,
+       value * CASE WHEN root IS NULL OR factor IS NULL THEN 1 ELSE factor END AS value
+FROM selected, scale
+WHERE root IS NULL OR factor IS NULL OR root NOT IN ('[between samples]', '[surplus]')
 """

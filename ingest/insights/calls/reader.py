@@ -13,25 +13,21 @@ from typing import Final, TypeVar
 
 import numpy as np
 
-from ingest.insights.calls.estimates import estimated
 from ingest.insights.calls.irregular import irregular_processes, selecting
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.metric import MIN_STEP_MS, CallMetric, CounterSource
 from ingest.insights.calls.pairing import Line, Pairing, only
 from ingest.insights.calls.series import CallSource, CountedCalls
-from ingest.insights.calls.steps import LONG_RANGE_MS, aligned_totals, of_types, totals_by_type
+from ingest.insights.calls.steps import LONG_RANGE_MS, aligned_totals, totals_by_type
 from ingest.insights.calls.summaries import CallGroup, Summaries, summaries_of, summary_types
 from ingest.profiles.call_types import (
-    BACKLOG_CPU,
     BACKLOG_ERRORS,
     BACKLOG_WALL,
     BUCKET_CALLS,
     BUCKET_DURATION,
     CALL_DURATION,
     CALLS,
-    CPU_SURPLUS,
-    CPU_TIME,
     OUTGOING_ERRORS,
     WALL_TIME,
 )
@@ -245,11 +241,8 @@ class CallReader:
 def finished_stacks(querier: Querier, sel: Selection) -> QueryResult[StackProfile]:
     """See :meth:`CallReader.stacks`."""
     assert sel.profile_type is not None
-    if sel.profile_type == CPU_TIME:
-        merged = querier.merge_by_location(of_types(_finished(sel), (CPU_TIME, BACKLOG_CPU, CPU_SURPLUS)))
-        return replace(merged, value=estimated(merged.value))
     if (backlog_type := _BACKLOG_TYPES.get(sel.profile_type)) is not None:
-        sel = of_types(_finished(sel), (sel.profile_type, backlog_type))
+        sel = replace(_finished(sel), added_types=(backlog_type,))
     return querier.merge_by_location(sel)
 
 

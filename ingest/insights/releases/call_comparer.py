@@ -10,7 +10,6 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.estimates import BETWEEN_SAMPLES, SURPLUS, with_surplus
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.reader import CallReader
@@ -144,7 +143,12 @@ class CallComparer:
 
     def function_cpu(self, function: str) -> F64:
         """Return a function's estimated CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
-        return self._sampled_cpu(function) * self._cpu_scales
+        totals = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(self._selections):
+            point = replace(_with_function(sel, function), start_ms=sel.end_ms)  # it covers the step that ends at it
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                totals[at, self._column_of(line.labels)] += sum(line.values)
+        return totals
 
     @cached_property
     def profiles(self) -> Sequence[StackProfile]:
@@ -154,23 +158,6 @@ class CallComparer:
     def has_few_samples(self, site: CallSite) -> bool:
         """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
         return has_few_samples(self._querier, self._selections[1], site)
-
-    @cached_property
-    def _cpu_scales(self) -> F64:
-        """The measured CPU time of each handler, divided by the weight of its samples."""
-        cpu = self.handler_cpu()
-        assert cpu is not None
-        sampled_ns = cpu.cpu_ns - self._sampled_cpu(BETWEEN_SAMPLES) + self._sampled_cpu(SURPLUS)
-        scales: F64 = np.divide(cpu.cpu_ns, sampled_ns, out=np.ones_like(sampled_ns), where=sampled_ns > 0)
-        return scales
-
-    def _sampled_cpu(self, function: str) -> F64:
-        totals = np.zeros((2, len(self._handlers) + 1))
-        for at, sel in enumerate(self._selections):
-            point = replace(_with_function(sel, function), start_ms=sel.end_ms)  # it covers the step that ends at it
-            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
-                totals[at, self._column_of(line.labels)] += sum(line.values)
-        return totals
 
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
         """Return the CPU time per stack on each side: in ``handlers`` or, without any, outside calls."""
@@ -359,7 +346,7 @@ def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
 
 
 def _with_function(sel: Selection, function: str) -> Selection:
-    return replace(with_surplus(sel), choice=SampleFilter(frame_filter=FrameFilter((function,))))
+    return replace(sel, choice=SampleFilter(frame_filter=FrameFilter((function,))))
 
 
 def _length(sel: Selection) -> int:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from ingest.insights.calls.estimates import estimated_side
 from ingest.insights.releases.analysis.comparison import Comparison, compare, verdict_of
 from ingest.insights.releases.analysis.memory import memory_change, responsible_function
 from ingest.profiles.processes import process_matchers
@@ -43,7 +42,7 @@ class FunctionComparer:
         Raises QueryRejectedError and UnavailableError.
         """
         querier = self._querier
-        before, after = querier.both(lambda: estimated_side(querier, left), lambda: estimated_side(querier, right))
+        before, after = querier.both(lambda: querier.comparison_side(left), lambda: querier.comparison_side(right))
         comparison = compare(before.value, after.value, smallest_change, by_shares, run_ratio)
         result = QueryResult(comparison, together([before.sources, after.sources]), before.profiles + after.profiles)
         return result if by_shares else _with_memory_change(querier, left, right, result)

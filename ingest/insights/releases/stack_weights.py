@@ -14,12 +14,12 @@ from dataclasses import replace
 
 import numpy as np
 
-from ingest.insights.calls.estimates import with_surplus
 from ingest.insights.calls.steps import PROFILE_MS, step_length_ms
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import INTERVALS
 from ingest.profiles.calls import HANDLER_LABELS
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.querier.estimates import with_surplus
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier

@@ -13,8 +13,9 @@ from ingest.profiles.source_links import GO_PACKAGES
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 
 #: Files of standard libraries, of installed packages and of the profiler, in Python, Node.js, Go, Ruby and Rust.
+#: cloudpickle gives the file ``<dynamic-code>`` to the functions of a script that joblib, Dask or Ray send to a worker.
 _LIBRARY_FILE: Final = re.compile(
-    r"^<|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
+    r"^<(?!dynamic-code>)|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
     r"|node_modules|pkg/mod|(?:local|lib)/go(?:-[\d.]+)?/src|rustc|\.cargo)/|(?:^|/)(?:gems|vendor)/.*\.(?:go|rb|php)$"
     rf"|(?:^(?:{GO_PACKAGES})/|@v\d).*\.(?:go|s)$"
 )

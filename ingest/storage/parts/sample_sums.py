@@ -78,6 +78,11 @@ def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: Sam
     symbols, numbers = part.symbols_for(nodes)
     node_self = np.zeros(symbols.node_count, np.int64)
     node_self[numbers] = values
+    return with_chosen_stacks(symbols, node_self, by_name, choice)
+
+
+def with_chosen_stacks(symbols: Symbols, node_self: I64, by_name: bool, choice: SampleFilter) -> StackProfile:
+    """Apply the parts of a filter that depend on stacks. This modifies ``node_self``."""
     if choice.picks_stacks:
         node_self[~selected_nodes(symbols, choice)] = 0
     if choice.function:

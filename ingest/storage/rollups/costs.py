@@ -17,6 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
+from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.stacks.columns import I64
@@ -70,7 +71,7 @@ def write_costs(block: Block, path: Path) -> None:
 
 def _is_cpu_time(type_id: str) -> bool:
     found = parse_profile_type(type_id)
-    return isinstance(found, ProfileType) and found.is_cpu_time
+    return isinstance(found, ProfileType) and (found.is_cpu_time or found == CPU_SURPLUS)
 
 
 def _samples(block: Block, series_service: I64) -> Iterator[GroupedSamples]:

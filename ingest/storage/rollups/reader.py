@@ -27,6 +27,16 @@ class RollupQuery:
     service: str | None  #: None for all
     start_ns: int
     end_ns: int
+    more_functions: tuple[str, ...] = ()
+    more_types: tuple[str, ...] = ()
+
+    @property
+    def functions(self) -> list[str]:
+        return [] if self.function is None else [self.function, *self.more_functions]
+
+    @property
+    def profile_types(self) -> list[str]:
+        return [self.profile_type, *self.more_types]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +52,8 @@ class HourSums:
     profiles: int
     stands_ns: int | None = None  #: gauges: the time that a value of 1 represents; None for sums and in old files
     present: Coverage | None = None  #: gauges: the time that the profiles cover
+    function: str | None = None
+    profile_type: str = ""
 
 
 class RollupDamagedError(Exception):
@@ -83,8 +95,8 @@ def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
     function = table["function"]
     chosen = _compute.is_null(function)
     if wanted.function is not None:
-        chosen = _compute.or_kleene(chosen, _compute.equal(function, wanted.function))
-    chosen = _compute.and_(chosen, _compute.equal(table["profile_type"], wanted.profile_type))
+        chosen = _compute.or_kleene(chosen, _compute.is_in(function, pa.array(wanted.functions)))
+    chosen = _compute.and_(chosen, _compute.is_in(table["profile_type"], pa.array(wanted.profile_types)))
     first_ns = wanted.start_ns // NS_PER_HOUR * NS_PER_HOUR
     in_range = _compute.and_(
         _compute.greater_equal(table["time_ns"], pa.scalar(first_ns, pa.int64())),
@@ -104,6 +116,8 @@ def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
             row["profiles"],
             row.get("stands_ns"),
             None if row.get("present") is None else Coverage.from_pairs(row["present"]),
+            row["function"],
+            row["profile_type"],
         )
 
 
@@ -112,10 +126,10 @@ def _may_have(group: Any, wanted: RollupQuery) -> bool:
     columns = {group.column(at).path_in_schema: group.column(at).statistics for at in range(group.num_columns)}
     functions = columns["function"]
     has_whole = functions is None or functions.null_count > 0
-    has_function = has_whole or (wanted.function is not None and lies_in(functions, wanted.function))
+    has_function = has_whole or any(lies_in(functions, name) for name in wanted.functions)
     return (
         has_function
-        and lies_in(columns["profile_type"], wanted.profile_type)
+        and any(lies_in(columns["profile_type"], type_id) for type_id in wanted.profile_types)
         and (wanted.service is None or lies_in(columns["service_name"], wanted.service))
     )
 

@@ -13,7 +13,7 @@ samples: the time of calls that no sample hit goes to the long calls, which are 
 Sparse wall samples are simply reported with their weights. For CPU time, 3 and 4 conflict: weight that exceeds the
 measured time goes to the profile ``CPU_SURPLUS``, and time that exceeds the weight to the stack ``BETWEEN_SAMPLES``.
 Both have the same expected value. The server adds the first and drops the second, and scales once for the whole range
-of a query, where n is large (``ingest.insights.calls.estimates``).
+of a query, where n is large (``ingest.profiles.cpu_estimate``).
 """
 
 from __future__ import annotations

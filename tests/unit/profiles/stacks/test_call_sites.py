@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.call_sites import CallSite, call_sites, is_own_file
 from ingest.profiles.stacks.columns import empty_stack_profile
 from tests.support.profiles.stack_model import Location, build_profile
 
@@ -54,3 +54,7 @@ def test_a_c_function_in_a_worker_thread_counts_towards_the_line_that_awaits_it(
     in_thread = (MAIN, poll, LOOP, VIEW, hand_over, CallSite("[worker thread]", "", 0), job)
 
     assert sites_of((in_thread, 5), ((MAIN, poll, SOCKET), 2)) == {VIEW: 5, SOCKET: 2}
+
+
+def test_a_function_that_cloudpickle_has_sent_to_a_worker_is_the_applications() -> None:
+    assert [is_own_file(file) for file in ("<dynamic-code>", "<string>", "<frozen runpy>")] == [True, False, False]
