@@ -24,6 +24,9 @@ from ingest.adapters.db.database import rows_of
 from ingest.adapters.db.orm_audit import record_access
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
+from ingest.profiles.call_types import CPU_SURPLUS
+from ingest.profiles.cpu_estimate import for_any_type
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import (
     Matcher,
     matchers_from_json,
@@ -110,7 +113,7 @@ def list_deletions(tenant: str | None) -> Sequence[ProfileDeletion]:
 def deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
     """Return the deletions that overlap ``start_ns <= time < end_ns``. Raises django.db.DatabaseError."""
     rows = rows_of(_DELETIONS, tenant, start_ns, end_ns)
-    return tuple(Deletion(_matchers(selector), *times) for selector, *times in rows)
+    return tuple(Deletion(matchers, *times) for selector, *times in rows for matchers in _with_surplus(selector))
 
 
 def metric_deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
@@ -127,7 +130,11 @@ def is_of_metrics(row: ProfileDeletion) -> bool:
 def positioned_deletions(tenant: str, start_ns: int, end_ns: int) -> PositionedDeletions:
     """Return the deletions in a time range with their positions, see :mod:`.deletion_watermarks`."""
     rows = _in_range(tenant, start_ns, end_ns).values_list("created_ms", "selector", "start_ns", "end_ns")
-    return [(position_of(created_ms), Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
+    return [
+        (position_of(created_ms), Deletion(matchers, *times))
+        for created_ms, selector, *times in rows
+        for matchers in _with_surplus(selector)
+    ]
 
 
 def reopen_deletions(ranges: Sequence[tuple[str, int, int]]) -> None:
@@ -173,3 +180,13 @@ def _matchers(selector: str) -> str:
     found = parse_selector(selector)
     assert not isinstance(found, Rejection), "the selector is valid, because selector_text produced it"
     return matchers_to_json(found)
+
+
+@lru_cache(maxsize=MAX_DELETIONS)
+def _with_surplus(selector: str) -> tuple[str, ...]:
+    """Return the matchers of a deletion and, if it names CPU time, those of its surplus, which flame graphs include."""
+    matchers = matchers_from_json(encoded := _matchers(selector))
+    others = for_any_type(matchers)
+    if others is None or len(others) == len(matchers):
+        return (encoded,)
+    return encoded, matchers_to_json([*others, Matcher(LABEL_PROFILE_TYPE, "=", CPU_SURPLUS.id)])

@@ -25,6 +25,7 @@ from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema, Stack
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.reference import Condition, Query
 from tests.support.model.workload import CPU, DAY_MS, HOUR_MS, MINUTE_MS
 
 pytestmark = pytest.mark.django_db
@@ -242,3 +243,13 @@ def test_an_older_source_causes_the_stored_values_to_be_shown(site: Site, monkey
     )
 
     assert +Counter(site.flame_graph("shop")) == site.stored + Counter({UNSEEN: site.between})
+
+
+def test_deleted_cpu_time_does_not_return_through_its_surplus(site: Site) -> None:
+    site.push("shop", schemas.CPU, 60, {"render": 5000}, {}, process="0")
+
+    site.deployment.delete(
+        Query(CPU, (Condition("__name__", "=", "process_cpu"),), START_MS, START_MS + 65 * MINUTE_MS)
+    )
+
+    assert site.top("shop") == {"render": 5000, "main": 0}
