@@ -13,7 +13,7 @@ from itertools import product
 
 import numpy as np
 
-from ingest.insights.findings.shortfalls.tracking import Shortfall
+from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from tests.bench.size import sized
 from tests.support.shortfalls.faults import FAULTS, minutes_to_report
 from tests.support.shortfalls.fleet import DAY, WEEK

@@ -14,7 +14,7 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.phases import Phase
-from ingest.insights.findings.shortfalls.tracking import Shortfall
+from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.selector import selector_text

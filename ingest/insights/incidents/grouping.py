@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from ingest.insights.findings.causes import Wait
+from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.kinds import Harm, SymptomKind
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import (
@@ -24,6 +24,9 @@ from ingest.insights.incidents.thresholds import (
 )
 from ingest.insights.service_stats.destinations import is_address
 from ingest.profiles.process_state import is_killed
+
+#: A kind of resource, and what identifies one of that kind.
+_Resource = tuple[object, ...]
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(SymptomKind)}
 _TABLE: Final = re.compile(r"""(?:\bFROM|\bINTO|^UPDATE)\s+([\w."`]+)""", re.IGNORECASE)
@@ -51,7 +54,9 @@ class _Forest:
 
     def attach(self, symptom: Symptom, candidates: Iterable[Symptom]) -> None:
         """Make the first candidate that is not its own effect the cause of a symptom, unless it has one."""
-        for cause in () if self.has_cause(symptom) else candidates:
+        if self.has_cause(symptom):
+            return
+        for cause in candidates:
             if self.chain(cause)[-1].key != symptom.key:
                 self._causes[symptom.key] = cause
                 return
@@ -78,7 +83,7 @@ def _groups(ranked: Sequence[Symptom]) -> list[list[Symptom]]:
             forest.attach(symptom, (other for other in by_service[symptom.service] if other.cause.is_memory))
         forest.attach(symptom, _of_same_handler(symptom, by_service[symptom.service], forest))
     unexplained = [symptom for symptom in ranked if not forest.has_cause(symptom)]
-    by_resource: dict[tuple[object, ...], list[Symptom]] = defaultdict(list)
+    by_resource: dict[_Resource, list[Symptom]] = defaultdict(list)
     for symptom in unexplained:
         for resource in _resources(symptom):
             forest.attach(symptom, (other for other in by_resource[resource] if _began_together(symptom, other)))
@@ -108,50 +113,71 @@ def _began_together(left: Symptom, right: Symptom) -> bool:
 def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
     """Yield the symptoms that this one demonstrably waits for, the most likely first."""
     own = by_service[symptom.service]
-    yield from (other for other in own if other.kind is SymptomKind.DOWN)
+    yield from _of_kind(own, SymptomKind.DOWN)
     if is_killed(symptom.cause.ending):
-        yield from (other for other in own if other.kind is SymptomKind.DYING)
+        yield from _of_kind(own, SymptomKind.DYING)
+    yield from _occupants(symptom, own)
+    if symptom.callee:
+        yield from _downstream_causes(symptom, by_service)
+    if symptom.cause.wait is Wait.LOOP:
+        yield from _of_kind(own, SymptomKind.BLOCKED)
+    if symptom.traits.is_shortfall:
+        yield from (other for other in own if _prevents(other, symptom))
+    if symptom.kind is SymptomKind.IDLE:
+        yield from _upstream_causes(symptom, by_service)
+
+
+def _of_kind(symptoms: Iterable[Symptom], *kinds: SymptomKind) -> list[Symptom]:
+    return [symptom for symptom in symptoms if symptom.kind in kinds]
+
+
+def _occupants(symptom: Symptom, own: Sequence[Symptom]) -> Iterator[Symptom]:
+    """Yield the symptoms of the same service whose calls hold the connections or the workers that this one lacks."""
     occupants = [
         other
-        for other in own
-        if other.kind in (SymptomKind.SLOW, SymptomKind.STUCK)
-        and other.is_of_task == symptom.is_of_task
-        and other.diagnosis.occupancy >= MIN_OCCUPANCY
+        for other in _of_kind(own, SymptomKind.SLOW, SymptomKind.STUCK)
+        if other.is_of_task == symptom.is_of_task and other.diagnosis.occupancy >= MIN_OCCUPANCY
     ]
     if symptom.waits_for_pool:
         yield from (other for other in occupants if other.diagnosis.has_queries and not other.waits_for_pool)
     if symptom.kind is SymptomKind.SATURATED:
         yield from (other for other in occupants if other.handler == symptom.handler)
     if symptom.kind is SymptomKind.QUEUED:
-        saturated = [other for other in own if other.kind is SymptomKind.SATURATED]
+        saturated = _of_kind(own, SymptomKind.SATURATED)
         yield from (other for other in (*saturated, *occupants) if _may_share_queue(symptom, other))
-    if symptom.callee:
-        yield from _best_fits(symptom, by_service.get(symptom.callee, ()), math.inf)
-        # The service in between may have no finding, because its figures are noisier. Then the sizes must agree.
-        beyond = (other for service in symptom.diagnosis.onward for other in by_service.get(service, ()))
-        yield from _best_fits(symptom, (other for other in beyond if _began_together(symptom, other)), _UNMEASURED)
-    if symptom.cause.wait is Wait.LOOP:
-        yield from (other for other in own if other.kind is SymptomKind.BLOCKED)
-    if symptom.traits.is_shortfall:
-        yield from (other for other in own if _prevents(other, symptom))
-    if symptom.kind is SymptomKind.IDLE and symptom.condition and symptom.condition.shortfall:
-        upstream = (other for name in symptom.condition.shortfall.senders for other in by_service.get(name, ()))
-        yield from (other for other in upstream if _began_together(symptom, other) and _stops_work(other))
+
+
+def _downstream_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
+    """Yield the fitting symptoms of the service that this one calls, and then of those that it calls in turn."""
+    yield from _best_fits(symptom, by_service.get(symptom.callee, ()), math.inf)
+    # The service in between may have no finding, because its figures are noisier. Then the sizes must agree.
+    beyond = (other for service in symptom.diagnosis.onward for other in by_service.get(service, ()))
+    yield from _best_fits(symptom, (other for other in beyond if _began_together(symptom, other)), _UNMEASURED)
+
+
+def _upstream_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
+    """Yield the symptoms that keep other services from sending the work that this one lacks."""
+    if symptom.shortfall is None:
+        return
+    for sender in symptom.shortfall.senders:
+        for other in by_service.get(sender, ()):
+            if _began_together(symptom, other) and _stops_work(other):
+                yield other
 
 
 def _stops_work(symptom: Symptom) -> bool:
     return symptom.is_severe or symptom.kind is SymptomKind.STUCK or symptom.traits.is_shortfall
 
 
-def _prevents(cause: Symptom, shortfall: Symptom) -> bool:
+def _prevents(candidate: Symptom, shortfall: Symptom) -> bool:
     """Return whether a symptom explains a shortfall of the same service."""
-    if _RANKS[cause.kind] >= _RANKS[shortfall.kind] or not _stops_work(cause):
+    if _RANKS[candidate.kind] >= _RANKS[shortfall.kind] or not _stops_work(candidate):
         return False
-    if shortfall.kind is SymptomKind.OVERDUE and cause.kind is SymptomKind.UNCONSUMED:  # a rare job shows it late
+    if shortfall.kind is SymptomKind.OVERDUE and candidate.kind is SymptomKind.UNCONSUMED:  # a rare job shows it late
         return True
     if shortfall.kind in (SymptomKind.REJECTING, SymptomKind.DIVERTED):  # as when the store of sessions fails
-        return cause.cause.server is not None and abs(cause.episode_ms - shortfall.episode_ms) <= TOGETHER_MS
-    return shortfall.kind is not SymptomKind.UNAVAILABLE and _began_together(cause, shortfall)
+        return candidate.cause.server is not None and abs(candidate.episode_ms - shortfall.episode_ms) <= TOGETHER_MS
+    return shortfall.kind is not SymptomKind.UNAVAILABLE and _began_together(candidate, shortfall)
 
 
 def _best_fits(caller: Symptom, candidates: Iterable[Symptom], limit: float) -> list[Symptom]:
@@ -202,44 +228,16 @@ def _explains(cause: Symptom, effect: Symptom) -> bool:
     return cause.kind is not effect.kind and cause is (second if is_reversed else first)
 
 
-def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
-    """Yield what a symptom waits for or fails in."""
+def _resources(symptom: Symptom) -> Iterator[_Resource]:
+    """Yield what a symptom may have in common with others of the same cause, the best evidence first."""
     service, cause = symptom.service, symptom.cause
-    if cause.server:
-        yield (
-            "server",
-            cause.server,
-            "" if cause.server.has_address else symptom.diagnosis.labels.get("host") or service,
-        )
-    elif cause.reason:
-        yield (
-            "reason",
-            (cause.reason in _HOST_REASONS and symptom.diagnosis.labels.get("host")) or service,
-            cause.reason,
-        )
-    if symptom.kind in (SymptomKind.IDLE, SymptomKind.OVERDUE):
-        # The proxy or the scheduler sends no profiles. Work is rarely lost, so coincidence is evidence.
-        yield "source of work", symptom.kind
-    if symptom.kind is SymptomKind.UNCONSUMED and symptom.condition and symptom.condition.shortfall:
-        yield from (("workers", service), *(("task", task) for task in symptom.condition.shortfall.work.tasks))
-    if symptom.waits_for_pool:
-        yield "pool", service
-    elif cause.wait is Wait.CORE:
-        yield "cores", symptom.diagnosis.labels.get("host") or service
-    elif is_address(cause.destination):
-        yield "destination", symptom.callee or cause.destination
-    elif cause.destination:
-        yield "client", service, cause.destination.partition(" ")[0]
-    elif cause.statement:
-        yield "table", service, _table(cause.statement) or cause.statement
-    elif cause.site:
-        yield "line", service, cause.site, cause.operation
+    yield from _error_origins(symptom)
+    yield from _work_sources(symptom)
+    yield from _bottlenecks(symptom)
     if symptom.kind is SymptomKind.FAILING and cause.exception and not cause.destination:
         yield "exception", service, cause.exception
-    if symptom.is_death and cause.host:  # what kills processes from outside makes none of them raise
-        yield "deaths on a host", cause.host, bool(cause.exception) and not cause.is_memory
-    if symptom.is_death and cause.site and cause.site.line:  # each service may have its own copy of the file
-        yield "deaths at a line", cause.site.function, cause.site.position, cause.exception
+    if symptom.is_death:
+        yield from _death_sites(cause)
     if symptom.kind in (SymptomKind.QUEUED, SymptomKind.UNCONSUMED):
         yield "queue", service, cause.queue or symptom.diagnosis.labels.get("queue") or ""
     if cause.outlier:
@@ -248,12 +246,67 @@ def _resources(symptom: Symptom) -> Iterator[tuple[object, ...]]:
         yield "release", service, cause.release
 
 
+def _host(symptom: Symptom) -> str:
+    """Return the only host of a symptom. Its service stands in if there are several."""
+    return symptom.diagnosis.labels.get("host") or symptom.service
+
+
+def _error_origins(symptom: Symptom) -> Iterator[_Resource]:
+    """Yield the server, the host or the service from which a symptom's errors come."""
+    cause = symptom.cause
+    if cause.server and cause.server.has_address:
+        yield "server", cause.server
+    elif cause.server:  # each host has its own Unix sockets
+        yield "server", cause.server, _host(symptom)
+    elif cause.reason in _HOST_REASONS:
+        yield "reason", _host(symptom), cause.reason
+    elif cause.reason:
+        yield "reason", symptom.service, cause.reason
+
+
+def _work_sources(symptom: Symptom) -> Iterator[_Resource]:
+    """Yield what should have delivered or run the work that is missing."""
+    if symptom.kind in (SymptomKind.IDLE, SymptomKind.OVERDUE):
+        # The proxy or the scheduler sends no profiles. Work is rarely lost, so coincidence is evidence.
+        yield "source of work", symptom.kind
+    if symptom.kind is SymptomKind.UNCONSUMED and symptom.shortfall:
+        yield "workers", symptom.service
+        for task in symptom.shortfall.work.tasks:
+            yield "task", task
+
+
+def _bottlenecks(symptom: Symptom) -> Iterator[_Resource]:
+    """Yield the most specific thing that a symptom's calls are known to wait for or fail in."""
+    service, cause = symptom.service, symptom.cause
+    if symptom.waits_for_pool:
+        yield "pool", service
+    elif cause.wait is Wait.CORE:
+        yield "cores", _host(symptom)
+    elif is_address(cause.destination):
+        yield "destination", symptom.callee or cause.destination
+    elif cause.destination:
+        yield "client", service, cause.destination.partition(" ")[0]
+    elif cause.statement:
+        yield "table", service, _table(cause.statement) or cause.statement
+    elif cause.site:
+        yield "line", service, cause.site, cause.operation
+
+
+def _death_sites(cause: Cause) -> Iterator[_Resource]:
+    if cause.host:  # what kills processes from outside makes none of them raise
+        has_raised = bool(cause.exception) and not cause.is_memory
+        yield "deaths on a host", cause.host, has_raised
+    if cause.site and cause.site.line:  # each service may have its own copy of the file
+        yield "deaths at a line", cause.site.function, cause.site.position, cause.exception
+
+
 def _join_service_wide(of_service: Sequence[Symptom], forest: _Forest) -> None:
     culprits = [symptom for symptom in of_service if symptom.evidence and not forest.has_cause(symptom)]
     for first in culprits:
         together = [other for other in culprits if not forest.has_cause(other) and _began_together(first, other)]
-        for other in together if len(together) >= SERVICE_WIDE_CAUSES else ():
-            forest.attach(other, together[:1])
+        if len(together) >= SERVICE_WIDE_CAUSES:
+            for other in together:
+                forest.attach(other, together[:1])
 
 
 def _join_by_table(symptoms: Sequence[Symptom], forest: _Forest) -> None:

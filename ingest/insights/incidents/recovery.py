@@ -9,7 +9,7 @@ from ingest.insights.findings.call_series import measure_types
 from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.findings.scope import environment_matcher
 from ingest.insights.findings.shortfalls.counts import ALL_TYPES, read_counts
-from ingest.insights.findings.shortfalls.tracking import succeeds_again
+from ingest.insights.findings.shortfalls.shortfall import succeeds_again
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import CLOSING_MS
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -30,12 +30,10 @@ def has_recovered(reader: ProcessStateReader, kinds: CallKinds, tenant: str, now
     """Return whether the latest calls after a symptom succeeded. False if there are none, or they cannot be read."""
     matchers = [Matcher(LABEL_SERVICE_NAME, "=", symptom.service), environment_matcher(symptom.is_muted)]
     evidence, since_ms = symptom.evidence, min(symptom.last_ms, now_ms)
-    if symptom.condition and symptom.condition.shortfall:
+    if symptom.shortfall:
         sel = Selection((tenant,), tuple(matchers[1:]), None, since_ms - _SHORTFALL_LAG_MS, now_ms)
         try:
-            return succeeds_again(
-                read_counts(reader, kinds, sel, MS_PER_MINUTE, ALL_TYPES), symptom.condition.shortfall
-            )
+            return succeeds_again(read_counts(reader, kinds, sel, MS_PER_MINUTE, ALL_TYPES), symptom.shortfall)
         except (QueryRejectedError, UnavailableError):
             return False
     if symptom.kind is SymptomKind.OVERDUE:

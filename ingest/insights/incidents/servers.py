@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -46,29 +46,54 @@ _CLIENT_FILES: Final = {
 def read_outcome_cause(reader: ProcessStateReader, sel: Selection, symptom: Symptom, waits_for_pool: bool) -> Cause:
     """Return the reason and the server, as far as they are known. ``sel`` has the last minutes of the handler."""
     calls, attempts = reader.rows(sel, (CALL_OUTCOMES, DESTINATION_OUTCOMES), (), MS_PER_MINUTE)
-    reasons: Counter[str] = Counter()
-    for row in calls:
-        if (outcome := parse_call_outcome(row.leaf)).status_class is StatusClass.FAILED:
-            reasons[outcome.reason] += row.total
     is_failing = symptom.kind is SymptomKind.FAILING
-    troubled = reasons.total() if is_failing else sum(row.total for row in calls)
-    reason = next((name for name, count in reasons.items() if is_failing and count > troubled / 2), "")
+    if is_failing:
+        troubled_calls, reason = _failures(calls)
+    else:
+        troubled_calls, reason = sum(row.total for row in calls), ""
     if waits_for_pool:  # a pool connects in threads of its own
         sel = of_service(sel, symptom.service)
         [attempts] = reader.rows(sel, (DESTINATION_OUTCOMES,), (), MS_PER_MINUTE)
-    for server, statuses in sorted(_by_server(attempts).items(), key=lambda item: -_errors(item[1]).total()):
-        if not (errors := _errors(statuses)) or (waits_for_pool and server.system not in _DATABASES):
-            continue
-        # A pool or a circuit breaker fails most calls without an attempt.
-        latest = _by_server([row for row in attempts if row.time_ms > sel.start_ms])[server]
-        has_stopped = (is_failing or waits_for_pool) and not reason and not any(map(_is_response, latest))
-        is_consistent = not reason or reason in errors or "cancelled" in errors
-        if is_consistent and (errors.total() >= MIN_WAIT_SHARE * troubled or has_stopped):
-            [earlier] = reader.rows(_before(sel, symptom), (DESTINATION_OUTCOMES,), (), ONSET_MS)
-            usual = _by_server(earlier)[server]
-            if 2 * _errors(usual).total() / max(1, usual.total()) < errors.total() / statuses.total():
-                return Cause(reason=reason or errors.most_common(1)[0][0], server=server)
+    # A pool or a circuit breaker fails most calls without an attempt.
+    may_skip_attempts = (is_failing or waits_for_pool) and not reason
+    latest = _by_server([row for row in attempts if row.time_ms > sel.start_ms])
+    for server, statuses in _suspects(attempts, reason, waits_for_pool):
+        errors = _errors(statuses)
+        explains_calls = errors.total() >= MIN_WAIT_SHARE * troubled_calls
+        has_stopped = may_skip_attempts and not any(map(_is_response, latest[server]))
+        if (explains_calls or has_stopped) and _has_new_errors(reader, _before(sel, symptom), server, statuses):
+            return Cause(reason=reason or errors.most_common(1)[0][0], server=server)
     return Cause(reason=reason)
+
+
+def _failures(calls: Sequence[TotalRow]) -> tuple[int, str]:
+    """Return the number of failed calls, and the reason that most of them have, or else an empty string."""
+    reasons: Counter[str] = Counter()
+    for row in calls:
+        outcome = parse_call_outcome(row.leaf)
+        if outcome.status_class is StatusClass.FAILED:
+            reasons[outcome.reason] += row.total
+    failed = reasons.total()
+    return failed, next((reason for reason, count in reasons.items() if count > failed / 2), "")
+
+
+def _suspects(attempts: Sequence[TotalRow], reason: str, waits_for_pool: bool) -> Iterator[tuple[Server, Counter[str]]]:
+    """Yield the servers whose errors fit the handler's trouble, with their statuses. The most errors are first."""
+    for server, statuses in sorted(_by_server(attempts).items(), key=lambda item: -_errors(item[1]).total()):
+        errors = _errors(statuses)
+        fits_reason = not reason or reason in errors or "cancelled" in errors
+        fits_wait = not waits_for_pool or server.system in _DATABASES
+        if errors and fits_reason and fits_wait:
+            yield server, statuses
+
+
+def _has_new_errors(reader: ProcessStateReader, before: Selection, server: Server, statuses: Counter[str]) -> bool:
+    [earlier] = reader.rows(before, (DESTINATION_OUTCOMES,), (), ONSET_MS)
+    return _error_share(statuses) > 2 * _error_share(_by_server(earlier)[server])
+
+
+def _error_share(statuses: Counter[str]) -> float:
+    return _errors(statuses).total() / max(1, statuses.total())
 
 
 def read_hanging_server(

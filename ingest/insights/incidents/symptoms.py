@@ -15,6 +15,7 @@ from ingest.insights.findings.briefs import brief_change
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.findings import Condition, Evidence, Finding
 from ingest.insights.findings.kinds import SYMPTOM_TRAITS, Harm, SymptomKind, SymptomTraits
+from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.incidents.thresholds import DEATH_MS, ONSET_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.profiles.calls import LABEL_TASK, Handler
@@ -95,6 +96,11 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def is_death(self) -> bool:
         """Whether processes have died or vanished."""
         return self.kind in (SymptomKind.DOWN, SymptomKind.DYING)
+
+    @property
+    def shortfall(self) -> Shortfall | None:
+        """The work that is missing, if it is about that."""
+        return self.condition.shortfall if self.condition else None
 
     @property
     def is_minor(self) -> bool:

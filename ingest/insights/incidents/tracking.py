@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.kinds import Harm, SymptomKind
+from ingest.insights.findings.suppression import SuppressionRule, first_rule
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
@@ -194,8 +195,9 @@ def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_
         return _ending(replace(incident, quiet_ms=incident.quiet_ms or now_ms), has_recovered, now_ms)
     incident = replace(incident, quiet_ms=0)
     if not incident.fired_ms:
-        is_due = _is_due(incident, current, now_ms)
-        return _announced(replace(incident, fired_ms=now_ms, fired_labels=incident.labels)) if is_due else incident
+        if first_rule(opening_rules(incident, current, now_ms)) is not None:
+            return incident
+        return _announced(replace(incident, fired_ms=now_ms, fired_labels=incident.labels))
     if incident.announced_harm is None and ("severity", "critical") in incident.fired_labels:
         return _announced(incident)
     if len(incident.escalations_ms) < _MAX_ESCALATIONS and any(_is_news(symptom, incident) for symptom in current):
@@ -244,26 +246,41 @@ def _elsewhere(incident: Incident, incidents: Sequence[Incident]) -> tuple[tuple
     return tuple((service, worst[service].predicates[0]) for service in incident.services if service in worst)
 
 
-def _is_due(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool:
+def opening_rules(incident: Incident, current: Sequence[Symptom], now_ms: int) -> Iterator[SuppressionRule]:
+    """Yield the rules that hold back the opening message. ``current`` has the symptoms that go on."""
     culprit = incident.culprit
-    if incident.is_muted or not culprit.diagnosis.read_ms:
-        return False
+    if incident.is_muted:
+        yield SuppressionRule.MUTED
+    if _awaits_other_deaths(incident, current, now_ms):
+        yield SuppressionRule.AWAITING_DEATHS
+    if culprit.kind is not SymptomKind.DOWN:
+        recent = (symptom for symptom in current if now_ms - symptom.last_ms < RECURRENCE_MS)
+        if not any(map(_persists, recent)):
+            yield SuppressionRule.NOT_PERSISTENT
+    if _awaits_cause(incident, current, now_ms):
+        yield SuppressionRule.AWAITING_CAUSE
+
+
+def _awaits_other_deaths(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool:
+    culprit = incident.culprit
     if culprit.kind is SymptomKind.DOWN:
-        is_own_fault = (
-            culprit.cause.site is not None and len({own.service for own in incident.symptoms if own.is_death}) == 1
-        )
-        found_ms = min(own.found_ms for own in (culprit, *current) if own.kind is SymptomKind.DOWN)
-        return is_own_fault or now_ms - found_ms >= DEATH_WAIT_MS
-    if culprit.kind is SymptomKind.DYING and now_ms - culprit.found_ms < DEATH_WAIT_MS:
+        dead_services = {symptom.service for symptom in incident.symptoms if symptom.is_death}
+        is_own_fault = culprit.cause.site is not None and len(dead_services) == 1
+        found_ms = min(symptom.found_ms for symptom in (culprit, *current) if symptom.kind is SymptomKind.DOWN)
+        return not is_own_fault and now_ms - found_ms < DEATH_WAIT_MS
+    return culprit.kind is SymptomKind.DYING and now_ms - culprit.found_ms < DEATH_WAIT_MS
+
+
+def _awaits_cause(incident: Incident, current: Sequence[Symptom], now_ms: int) -> bool:
+    culprit = incident.culprit
+    if not culprit.diagnosis.read_ms:
+        return True
+    if culprit.kind is SymptomKind.DOWN or now_ms - incident.found_ms >= CULPRIT_WAIT_MS:
         return False
-    may_get_better_cause = culprit.callee or culprit.waits_for_pool or culprit.cause.site is None
-    may_get_better_cause = may_get_better_cause and not any(symptom.traits.is_shortfall for symptom in current)
     may_be_muted = culprit.diagnosis.has_failed and not culprit.diagnosis.labels
-    if (
-        may_be_muted or (may_get_better_cause and not incident.is_severe)
-    ) and now_ms - incident.found_ms < CULPRIT_WAIT_MS:
-        return False
-    return any(_persists(symptom) for symptom in current if now_ms - symptom.last_ms < RECURRENCE_MS)
+    may_get_better_cause = bool(culprit.callee) or culprit.waits_for_pool or culprit.cause.site is None
+    is_urgent = incident.is_severe or any(symptom.traits.is_shortfall for symptom in current)
+    return may_be_muted or (may_get_better_cause and not is_urgent)
 
 
 def _persists(symptom: Symptom) -> bool:

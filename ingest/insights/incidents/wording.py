@@ -68,7 +68,7 @@ def _blaming(incident: Incident) -> Symptom | None:
 
 def _listed(names: Sequence[str]) -> Iterator[Piece]:
     for position, name in enumerate(names[:_MAX_DEAD_SERVICES]):
-        yield from (_words("" if not position else " and " if position == len(names) - 1 else ", "), _name(name))
+        yield from (_separator(position, len(names)), _name(name))
     yield _words(f" and {unnamed} more" if (unnamed := len(names) - _MAX_DEAD_SERVICES) > 0 else "")
 
 
@@ -125,28 +125,45 @@ def effects(incident: Incident) -> Iterator[Piece]:
     named = {(culprit.service, handler) for handler in (None, culprit.handler, incident.culprit.handler)}
     victims = [symptom for symptom in others if (symptom.service, symptom.handler) not in named and symptom not in dead]
     if dead:
-        yield from (*_death_toll(dead), _words(" " if victims else ""))
+        yield from _death_toll(dead)
+    if dead and victims:
+        yield _words(" ")
+    if victims:
+        yield from _victim_toll(culprit, victims, is_past)
+
+
+def _victim_toll(lead: Symptom, victims: Sequence[Symptom], is_past: bool) -> Iterator[Piece]:
     by_service: dict[str, dict[Handler | None, Symptom]] = defaultdict(dict)
     for symptom in victims:
         by_service[symptom.service][symptom.handler] = symptom
-    if not by_service:
-        return
     verb = "affect" if any(symptom.traits.harm >= Harm.BROKEN or symptom.is_death for symptom in victims) else "slow"
     yield _words(f"It also {verb}{'ed' if is_past else 's'} ")
     for position, (service, own) in enumerate(list(by_service.items())[:_MAX_NAMED_SERVICES]):
-        other = "other " if service == culprit.service and culprit.handler else ""
-        tasks = sum(symptom.is_of_task for symptom in own.values())
-        routes = sum(
-            not symptom.is_of_task and bool(symptom.handler or not symptom.traits.is_shortfall)
-            for symptom in own.values()
-        )
-        counts = ((routes, "route"), (tasks, "task"))
-        yield _words("" if not position else " and " if position == len(by_service) - 1 else ", ")
+        yield _separator(position, len(by_service))
         yield _name(service)
-        if routes or tasks:
-            yield _words(f" ({', '.join(counted(count, other + noun) for count, noun in counts if count)})")
+        if counts := _handler_counts(own.values(), are_others=service == lead.service and lead.handler is not None):
+            yield _words(f" ({counts})")
     unnamed = len(by_service) - _MAX_NAMED_SERVICES
     yield _words(f" and {counted(unnamed, 'more service')}." if unnamed > 0 else ".")
+
+
+def _handler_counts(symptoms: Iterable[Symptom], are_others: bool) -> str:
+    """Return a text such as ``2 other routes, 1 other task``, for one symptom per handler."""
+    counts = {"route": 0, "task": 0}
+    for symptom in symptoms:
+        if symptom.is_of_task:
+            counts["task"] += 1
+        elif symptom.handler or not symptom.traits.is_shortfall:
+            counts["route"] += 1
+    prefix = "other " if are_others else ""
+    return ", ".join(counted(count, prefix + noun) for noun, count in counts.items() if count)
+
+
+def _separator(position: int, length: int) -> Piece:
+    """Return what precedes an item in a list of the form "a, b and c"."""
+    if position == 0:
+        return _words("")
+    return _words(" and " if position == length - 1 else ", ")
 
 
 def cause(symptom: Symptom) -> Iterator[Piece]:
@@ -176,12 +193,24 @@ def cause(symptom: Symptom) -> Iterator[Piece]:
 
 def summary(incident: Incident) -> Iterator[Piece]:
     """Yield the whole message, without its link."""
-    (lead, *others), culprit, is_past = _reported(incident), incident.culprit, bool(incident.quiet_ms)
+    lead, is_past = _reported(incident)[0], bool(incident.quiet_ms)
     subject, *predicate = headline(incident)
     yield from (subject, *predicate, _words(f" {_period(incident, lead)}: "))
     if subject.text != lead.service or len(predicate) > 1:
         yield from (_name(lead.service), _words(", " if lead.is_death or lead.traits.is_shortfall else " "))
     yield from _sentence(lead, is_past, has_cause=True)
+    yield from _culprit_details(incident)
+    if affected := list(effects(incident)):
+        yield from (_words(" "), *affected)
+    yield from _victim_details(incident)
+    if incident.is_unobserved and not incident.is_intended:
+        yield _words(" No recovery was seen.")
+
+
+def _culprit_details(incident: Incident) -> Iterator[Piece]:
+    """Yield the sentences about the culprit, unless it leads, and about other symptoms of the leading handler."""
+    lead, *others = _reported(incident)
+    culprit, is_past = incident.culprit, bool(incident.quiet_ms)
     for symptom in others:
         if symptom.key == culprit.key and not (symptom.is_death and lead.is_death):
             yield from (_words(" "), *_sentence(symptom, is_past, has_cause=not symptom.cause.has_line_of(lead.cause)))
@@ -192,16 +221,17 @@ def summary(incident: Incident) -> Iterator[Piece]:
         for symptom in incident.symptoms
     ):
         yield _words(" Other calls wait for a database connection.")
-    if affected := list(effects(incident)):
-        yield from (_words(" "), *affected)
-    # A victim gets its own figures if it is broken, or suffers more than the culprit.
+
+
+def _victim_details(incident: Incident) -> Iterator[Piece]:
+    """Yield the figures of the other services that are broken, or suffer more than the culprit."""
+    lead, *others = _reported(incident)
+    is_past = bool(incident.quiet_ms)
     worse = (symptom for symptom in others if symptom.harm > min(lead.harm, Harm.SEVERE) and not symptom.is_death)
     worst = {symptom.service: symptom for symptom in sorted(worse, key=lambda symptom: (symptom.harm, symptom.added))}
     for symptom in [symptom for symptom in worst.values() if symptom.service != lead.service][-_MAX_BROKEN_SERVICES:]:
         yield from (_words(" "), _name(symptom.service), _words(f" {symptom.predicates[is_past]}: "))
         yield from _sentence(symptom, is_past)
-    if incident.is_unobserved and not incident.is_intended:
-        yield _words(" No recovery was seen.")
 
 
 def as_alert(incident: Incident, escalation: int | None = None) -> Alert:

@@ -31,7 +31,7 @@ class Program(NamedTuple):
 
     first_ms: int
     last_ms: int
-    has_stopped: bool  #: in order, or it is transient and may have
+    has_stopped: bool  #: gracefully, or it is transient and may have
     host: str
 
     @classmethod
@@ -84,62 +84,116 @@ def was_busy(calls_ms: Sequence[int]) -> bool:
 def find_crash_loop(activity: ServiceActivity, now_ms: int) -> Outage | None:
     """Return the outage of a service in which one process keeps dying. Processes that die together are no loop."""
     deaths = [crash for crash in activity.crashes if not crash.is_run]
+    loop_ms = _latest_loop(deaths)
+    if not loop_ms:
+        return None
+    since_ms, previous_ms, last_ms = loop_ms[0], loop_ms[-2], loop_ms[-1]
+    deaths = [death for death in deaths if death.time_ms >= since_ms]
+    # Supervisors double their delay between restarts. They also give up, so the loop is over only if something has run.
+    next_death_ms = last_ms + min(max(OUTAGE_MS, 2.5 * (last_ms - previous_ms)), MAX_RESTART_MS)
+    if now_ms > next_death_ms:
+        if _has_run_since(activity, deaths[-1].time_ms, now_ms):
+            return None
+        return Outage(OutageKind.CRASHED, since_ms, deaths)
+    later_calls_ms = [time_ms for time_ms in activity.calls_ms if time_ms > loop_ms[-LOOP_CRASHES]]
+    if not later_calls_ms:
+        kind = OutageKind.CRASH_LOOP if _may_still_serve(activity, now_ms) else OutageKind.CRASHED
+        return Outage(kind, since_ms, deaths)
+    # The first calls after a long interruption end the outage at once.
+    earlier_ms = max((time_ms for time_ms in activity.calls_ms if time_ms <= last_ms), default=0)
+    if later_calls_ms[0] > max(last_ms, earlier_ms + OUTAGE_MS):
+        return None
+    return Outage(OutageKind.CRASH_LOOP, since_ms, deaths, is_serving=True)
+
+
+def _latest_loop(deaths: Sequence[Crash]) -> list[int]:
+    """Return the times of the latest streak of one process's deaths, or an empty list if none is long enough."""
     streaks: dict[Labels, list[int]] = defaultdict(list)
     for death in deaths:
         streak = streaks[death.process]
         if streak and death.time_ms - streak[-1] > MAX_RESTART_MS:
             streak.clear()
         streak.append(death.time_ms)
-    if not (loops := [streak for streak in streaks.values() if len(streak) >= LOOP_CRASHES]):
-        return None
-    loop = max(loops, key=lambda streak: streak[-1])
-    since_ms, previous_ms, last_ms = loop[0], loop[-2], loop[-1]
-    deaths = [death for death in deaths if death.time_ms >= since_ms]
-    # Supervisors double their delay between restarts. They also give up, so the loop is over only if something has run.
-    if now_ms - last_ms > min(max(OUTAGE_MS, 2.5 * (last_ms - previous_ms)), MAX_RESTART_MS):
-        end_ms = deaths[-1].time_ms
-        # A server's master outlives its workers for a while, and a script of the service has no heartbeats.
-        alive_ms = max((program.last_ms for program in activity.programs), default=activity.last_upload_ms)
-        has_run = (
-            max(activity.calls_ms, default=0) > end_ms or alive_ms > min(end_ms, now_ms - OUTAGE_MS) + MS_PER_MINUTE
-        )
-        return None if has_run else Outage(OutageKind.CRASHED, since_ms, deaths)
-    later_calls_ms = [time_ms for time_ms in activity.calls_ms if time_ms > loop[-LOOP_CRASHES]]
-    if not later_calls_ms:
-        # Until its next upload, a process that survives cannot show that it still serves.
-        last_call_ms = max(activity.calls_ms, default=0)
-        may_serve = now_ms - last_call_ms <= OUTAGE_MS and any(
-            program.first_ms <= last_call_ms and not program.has_stopped for program in activity.programs
-        )
-        return Outage(OutageKind.CRASH_LOOP if may_serve else OutageKind.CRASHED, since_ms, deaths)
-    # The first calls after a long interruption end the outage at once.
-    earlier_ms = max((time_ms for time_ms in activity.calls_ms if time_ms <= last_ms), default=0)
-    has_recovered = later_calls_ms[0] > max(last_ms, earlier_ms + OUTAGE_MS)
-    return None if has_recovered else Outage(OutageKind.CRASH_LOOP, since_ms, deaths, is_serving=True)
+    loops = [streak for streak in streaks.values() if len(streak) >= LOOP_CRASHES]
+    return max(loops, key=lambda streak: streak[-1], default=[])
+
+
+def _has_run_since(activity: ServiceActivity, death_ms: int, now_ms: int) -> bool:
+    if max(activity.calls_ms, default=0) > death_ms:
+        return True
+    # A server's master outlives its workers for a while, and a script of the service has no heartbeats.
+    alive_ms = max((program.last_ms for program in activity.programs), default=activity.last_upload_ms)
+    return alive_ms > min(death_ms, now_ms - OUTAGE_MS) + MS_PER_MINUTE
+
+
+def _may_still_serve(activity: ServiceActivity, now_ms: int) -> bool:
+    """Until its next upload, a process that survives cannot show that it still serves."""
+    last_call_ms = max(activity.calls_ms, default=0)
+    has_survivor = any(program.first_ms <= last_call_ms and not program.has_stopped for program in activity.programs)
+    return has_survivor and now_ms - last_call_ms <= OUTAGE_MS
+
+
+class _ProgramFates(NamedTuple):
+    """What has become of the programs that ran at a service's last call, or later."""
+
+    stopped: list[Program]  #: shut down gracefully
+    alive: list[Program]  #: has had a heartbeat lately, and after the last crash
+    undecided: list[Program]  #: has had one lately, but none after the last crash
+    silent: list[Program]
+
+    @classmethod
+    def of(cls, programs: Iterable[Program], last_crash_ms: int, now_ms: int) -> _ProgramFates:
+        fates = cls([], [], [], [])
+        for program in programs:
+            if program.has_stopped:
+                fates.stopped.append(program)
+            elif program.last_ms <= now_ms - OUTAGE_MS:
+                fates.silent.append(program)
+            elif program.last_ms > last_crash_ms:
+                fates.alive.append(program)
+            else:
+                fates.undecided.append(program)
+        return fates
+
+    @property
+    def has_missing(self) -> bool:
+        """Whether a silent program was not replaced. In a rolling deploy, its successor starts first."""
+        restart_ms = max((program.first_ms for program in (*self.alive, *self.stopped)), default=0)
+        return any(program.last_ms > restart_ms + OUTAGE_MS for program in self.silent)
 
 
 def find_interruption(activity: ServiceActivity, now_ms: int) -> Outage | None:
-    """Return the outage of a busy service whose calls have ended, unless it was stopped in order."""
-    if not was_busy(activity.calls_ms) or now_ms - (last_call_ms := activity.calls_ms[-1]) <= OUTAGE_MS:
+    """Return the outage of a busy service whose calls have ended, unless it has shut down gracefully."""
+    if not was_busy(activity.calls_ms):
         return None
+    last_call_ms = activity.calls_ms[-1]
     programs = [program for program in activity.programs if program.last_ms >= last_call_ms - MS_PER_MINUTE]
-    crashes = [crash for crash in activity.crashes if crash.time_ms >= last_call_ms]
-    # A server that is started as a script and crashes at boot is a failed run. Later runs are other scripts.
-    if crashes and crashes[0].time_ms > last_call_ms + OUTAGE_MS:
-        crashes = [crash for crash in crashes if not crash.is_run]
-    last_crash_ms = crashes[-1].time_ms if crashes else 0
-    unstopped = [program for program in programs if not program.has_stopped]
-    alive = [program for program in unstopped if program.last_ms > max(now_ms - OUTAGE_MS, last_crash_ms)]
-    # A program that was replaced is not missing. In a rolling deploy, its successor starts first.
-    others = [program for program in programs if program in alive or program.has_stopped]
-    restart_ms = max((program.first_ms for program in others), default=0)
-    missing = [program for program in unstopped if restart_ms + OUTAGE_MS < program.last_ms <= now_ms - OUTAGE_MS]
-    if missing and crashes:
-        return Outage(OutageKind.CRASHED, last_call_ms, crashes)
-    if missing and not others:  # without a death, only the loss of all programs is evidence
-        host, *more = {program.host for program in missing}
-        return Outage(OutageKind.VANISHED, last_call_ms, host="" if more else host)
-    if alive or any(program.first_ms <= last_call_ms and program.last_ms > now_ms - OUTAGE_MS for program in unstopped):
+    if not programs or now_ms - last_call_ms <= OUTAGE_MS:
         return None
-    stop_ms = max((program.last_ms for program in programs if program.has_stopped), default=0)
-    return Outage(OutageKind.CRASHED, last_call_ms, crashes) if programs and last_crash_ms > stop_ms else None
+    crashes = _crashes_since(activity, last_call_ms)
+    if crashes:
+        return _find_crash(programs, crashes, last_call_ms, now_ms)
+    # Without a death, only the loss of all programs is evidence.
+    if _ProgramFates.of(programs, 0, now_ms).silent != programs:
+        return None
+    host, *more_hosts = {program.host for program in programs}
+    return Outage(OutageKind.VANISHED, last_call_ms, host="" if more_hosts else host)
+
+
+def _crashes_since(activity: ServiceActivity, last_call_ms: int) -> list[Crash]:
+    """A server that is started as a script and crashes at boot is a failed run. Later runs are other scripts."""
+    crashes = [crash for crash in activity.crashes if crash.time_ms >= last_call_ms]
+    if crashes and crashes[0].time_ms > last_call_ms + OUTAGE_MS:
+        return [crash for crash in crashes if not crash.is_run]
+    return crashes
+
+
+def _find_crash(programs: Sequence[Program], crashes: Sequence[Crash], last_call_ms: int, now_ms: int) -> Outage | None:
+    """Return an outage if the crashes after a service's last call have left it without one of its programs."""
+    last_crash_ms = crashes[-1].time_ms
+    fates = _ProgramFates.of(programs, last_crash_ms, now_ms)
+    may_have_survivor = bool(fates.alive) or any(program.first_ms <= last_call_ms for program in fates.undecided)
+    was_shut_down = any(program.last_ms >= last_crash_ms for program in fates.stopped)
+    if fates.has_missing or not (may_have_survivor or was_shut_down):
+        return Outage(OutageKind.CRASHED, last_call_ms, crashes)
+    return None

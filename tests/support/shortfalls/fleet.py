@@ -11,8 +11,9 @@ import numpy as np
 
 from ingest.insights.findings.shortfalls.counts import ServiceCounts, WorkCounts
 from ingest.insights.findings.shortfalls.jobs import WatchedJob, recent_jobs, watch_jobs
+from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
-from ingest.insights.findings.shortfalls.tracking import Shortfall, ShortfallState, track_shortfalls
+from ingest.insights.findings.shortfalls.tracking import ShortfallState, track_shortfalls
 from ingest.insights.process_state.schedules import JobRun
 from ingest.profiles.call_types import CALL_OUTCOMES, CALLS, DESTINATION_OUTCOMES, TASKS_SENT
 from ingest.profiles.labels.profile_type import ProfileType

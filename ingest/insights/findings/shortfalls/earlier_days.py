@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from enum import Enum, auto
+from itertools import chain
 from statistics import median
 from typing import Final
 
@@ -22,6 +24,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
     TRICKLE_SHARE,
     WINDOW_MINUTES,
 )
+from ingest.insights.findings.suppression import SuppressionRule, first_rule
 from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
 
 #: Takes a service, a start and an exclusive end. Returns its minutes, or None if the tenant's limits exclude them.
@@ -29,8 +32,12 @@ HistoryReader = Callable[[str, int, int], WorkCounts | None]
 
 #: Two weeks ago stands in if the day was a holiday last week.
 _DAYS: Final = (1, 2, 3, 4, 5, 6, 7, 14)
+#: This many days show what is usual at a time of day.
+_MIN_DAYS: Final = 3
+_COMPARED_MINUTES: Final = 15
+#: The minutes that are read around the same time of an earlier day.
 _BEFORE: Final = PAUSE_TOLERANCE_MINUTES + BASELINE_MINUTES
-_AFTER: Final = PAUSE_TOLERANCE_MINUTES + 15
+_AFTER: Final = PAUSE_TOLERANCE_MINUTES + _COMPARED_MINUTES
 _CLEARLY_LOWER: Final = 0.72
 #: A partial fall must be this many times the work's ordinary change from one half hour to the next minutes.
 _MIN_SPREADS: Final = 5.5
@@ -48,46 +55,126 @@ class Precedent(Enum):
     UNKNOWN = auto()  #: there is no earlier day, and the rate has not been this low
 
 
-def find_precedent(
-    read: HistoryReader, work: Work, since_ms: int, minutes: int, before: float, after: float
-) -> Precedent:
-    """Judge a fall from the rate ``before`` to ``after``, which has lasted for ``minutes``. Up to nine queries."""
-    work = Work(Basis.RATE, work.service, work.handler, work.is_of_tasks)
-    length, kept = min(minutes, 15), after / before
-    has_stopped = kept <= TRICKLE_SHARE
-    # A level below this is about as low as the new one.
-    low = max(after / _CLEARLY_LOWER, before * (1 - STOPPED_SHARE))
-    falls, levels, oldest = set(), {}, 0
+@dataclass(frozen=True, slots=True)
+class RateFall:
+    """A fall of a work's successes. Rates are per minute."""
+
+    work: Work
+    since_ms: int
+    minutes: int  #: for which it has lasted
+    before: float
+    after: float
+
+    @property
+    def length(self) -> int:
+        """The minutes that an earlier fall must have lasted to be comparable."""
+        return min(self.minutes, _COMPARED_MINUTES)
+
+    @property
+    def remaining(self) -> float:
+        """The fraction of the rate that is left."""
+        return self.after / self.before
+
+    @property
+    def has_stopped(self) -> bool:
+        """Whether only a trickle is left."""
+        return self.remaining <= TRICKLE_SHARE
+
+    @property
+    def low_rate(self) -> float:
+        """A rate below this is about as low as the new one."""
+        return max(self.after / _CLEARLY_LOWER, self.before * (1 - STOPPED_SHARE))
+
+    def calls_in(self, counts: WorkCounts) -> F64:
+        """Return the calls of the same work in another period."""
+        return series_of(
+            counts, Work(Basis.RATE, self.work.service, self.work.handler, self.work.is_of_tasks)
+        ).succeeded
+
+
+@dataclass(slots=True)
+class _EarlierDays:
+    """What the work did at the time of day of a fall. A day is its distance from today, and is in at most one field."""
+
+    fell: set[int] = field(default_factory=set)
+    quiet: set[int] = field(default_factory=set)
+    busy: dict[int, float] = field(default_factory=dict)  #: with the rate
+
+    @property
+    def span(self) -> int:
+        """For how many days the service is known to have existed, up to a week."""
+        return min(7, max((*self.fell, *self.quiet, *self.busy), default=0))
+
+
+def find_precedent(read: HistoryReader, fall: RateFall) -> tuple[Precedent, SuppressionRule | None]:
+    """Return what earlier days say about a fall and, if it is usual, by which rule. Takes up to nine queries."""
+    days = _read_earlier_days(read, fall)
+    rule = first_rule(chain(_time_of_day_rules(fall, days), _last_day_rules(read, fall, days)))
+    if rule is not None:
+        return Precedent.USUAL, rule
+    return Precedent.UNUSUAL if days.span else Precedent.UNKNOWN, None
+
+
+def _read_earlier_days(read: HistoryReader, fall: RateFall) -> _EarlierDays:
+    days, service = _EarlierDays(), fall.work.service
     for day in _DAYS:
-        time_ms = since_ms - day * MS_PER_DAY
-        counts = read(work.service, time_ms - _BEFORE * MS_PER_MINUTE, time_ms + _AFTER * MS_PER_MINUTE)
-        if counts is None or not counts.heartbeats(work.service).any():
+        time_ms = fall.since_ms - day * MS_PER_DAY
+        counts = read(service, time_ms - _BEFORE * MS_PER_MINUTE, time_ms + _AFTER * MS_PER_MINUTE)
+        if counts is None or not counts.heartbeats(service).any():
             continue
-        calls, oldest = series_of(counts, work).succeeded, min(day, 7)
-        if _falls(calls, length, before, kept).any() or _fades(calls, low):
-            falls.add(day)
+        calls = fall.calls_in(counts)
+        rate = float(calls[_BEFORE : _BEFORE + BASELINE_MINUTES].mean())
+        if _similar_falls(calls, fall).any() or _fades(calls, fall.low_rate):
+            days.fell.add(day)
+        elif rate > fall.low_rate:
+            days.busy[day] = rate
         else:
-            levels[day] = float(calls[_BEFORE : _BEFORE + BASELINE_MINUTES].mean())
-    busy = {day for day, level in levels.items() if level > low}
+            days.quiet.add(day)
+    return days
+
+
+def _time_of_day_rules(fall: RateFall, days: _EarlierDays) -> Iterator[SuppressionRule]:
     # A single fall among busy days was an outage itself, unless it is weekly.
-    if len(falls) > 1 or (7 in falls and 14 not in busy) or (falls and len(busy) < 3):
-        return Precedent.USUAL
-    if 2 * len(busy) < oldest + (0 < oldest < 4) or (7 in levels and not busy & {7, 14}):
-        return Precedent.USUAL
-    if busy and not has_stopped and before * _CLEARLY_LOWER > median(levels[day] for day in busy & {7} or busy):
-        return Precedent.USUAL  # a spike has ended
-    if (counts := read(work.service, since_ms - MS_PER_DAY, since_ms)) is not None:
-        calls = series_of(counts, work).succeeded[int(np.argmax(counts.heartbeats(work.service) > 0)) :]
-        if oldest < (1 if has_stopped else 3):  # too few days to know at which times the rate is low
-            was_as_low = bool((_means(calls, length) <= low).any())
-        else:
-            was_as_low = not has_stopped and any(_means(calls[-WINDOW_MINUTES:], length) <= (after + low) / 2)
-        if not has_stopped and -math.log(kept) < _MIN_SPREADS * _spread(calls, length, before):
-            return Precedent.USUAL
-        is_batch = 1 in busy | falls and np.mean(calls > low) < _MIN_BUSY_FRACTION
-        if is_batch or was_as_low or len(true_runs(_falls(calls, length, before, kept))) > _MAX_DAILY_FALLS:
-            return Precedent.USUAL
-    return Precedent.UNUSUAL if oldest else Precedent.UNKNOWN
+    falls_weekly = 7 in days.fell and 14 not in days.busy
+    was_outage = len(days.fell) == 1 and len(days.busy) >= _MIN_DAYS and not falls_weekly
+    if days.fell and not was_outage:
+        yield SuppressionRule.RECURRING
+    is_mostly_quiet = 2 * len(days.busy) < days.span
+    is_undecided = len(days.busy) == 1 and days.span == 2
+    is_quiet_weekday = 7 in days.quiet and 14 not in days.busy
+    if is_mostly_quiet or is_undecided or is_quiet_weekday:
+        yield SuppressionRule.USUALLY_QUIET
+    if days.busy and not fall.has_stopped:
+        usual_rate = days.busy.get(7, median(days.busy.values()))
+        if fall.before * _CLEARLY_LOWER > usual_rate:
+            yield SuppressionRule.END_OF_SPIKE
+
+
+def _last_day_rules(read: HistoryReader, fall: RateFall, days: _EarlierDays) -> Iterator[SuppressionRule]:
+    counts = read(fall.work.service, fall.since_ms - MS_PER_DAY, fall.since_ms)
+    if counts is None:
+        return
+    first_heartbeat = int(np.argmax(counts.heartbeats(fall.work.service) > 0))
+    calls = fall.calls_in(counts)[first_heartbeat:]
+    if not fall.has_stopped and -math.log(fall.remaining) < _MIN_SPREADS * _spread(calls, fall.length, fall.before):
+        yield SuppressionRule.ORDINARY_SWING
+    ran_yesterday = 1 in days.busy or 1 in days.fell
+    if ran_yesterday and np.mean(calls > fall.low_rate) < _MIN_BUSY_FRACTION:
+        yield SuppressionRule.BATCH
+    if _was_as_low(calls, fall, days):
+        yield SuppressionRule.WAS_AS_LOW
+    if len(true_runs(_similar_falls(calls, fall))) > _MAX_DAILY_FALLS:
+        yield SuppressionRule.FREQUENT_FALLS
+
+
+def _was_as_low(calls: F64, fall: RateFall, days: _EarlierDays) -> bool:
+    """Until it is known at which times the rate is low, any time of the last day counts."""
+    needed_days = 1 if fall.has_stopped else _MIN_DAYS
+    if days.span < needed_days:
+        return bool((_means(calls, fall.length) <= fall.low_rate).any())
+    if fall.has_stopped:
+        return False
+    return bool((_means(calls[-WINDOW_MINUTES:], fall.length) <= (fall.after + fall.low_rate) / 2).any())
 
 
 def _means(values: F64, length: int) -> F64:
@@ -97,7 +184,7 @@ def _means(values: F64, length: int) -> F64:
 
 def _fades(calls: F64, low: float) -> bool:
     """Return whether a busy period ends, however slowly."""
-    return bool(calls[:_BEFORE].mean() > max(low, 4 * calls[-15:].mean()))
+    return bool(calls[:_BEFORE].mean() > max(low, 4 * calls[-_COMPARED_MINUTES:].mean()))
 
 
 def _spread(calls: F64, length: int, rate: float) -> float:
@@ -113,7 +200,9 @@ def _spread(calls: F64, length: int, rate: float) -> float:
     return math.sqrt(max(0.0, drift) + poisson / rate)
 
 
-def _falls(calls: F64, length: int, before: float, kept: float) -> Mask:
-    """Return the minutes at which a rate of about ``before`` fell to the fraction ``kept``, for ``length`` minutes."""
-    earlier, later = _means(calls[:-length], BASELINE_MINUTES), _means(calls[BASELINE_MINUTES:], length)
-    return (earlier >= before * (1 / 3 + kept / 2)) & (later <= (0.1 + 0.9 * kept) * earlier)
+def _similar_falls(calls: F64, fall: RateFall) -> Mask:
+    """Return the minutes at which a similar rate fell about as far as in ``fall``, and for as long."""
+    earlier, later = _means(calls[: -fall.length], BASELINE_MINUTES), _means(calls[BASELINE_MINUTES:], fall.length)
+    was_similar = earlier >= fall.before * (1 / 3 + fall.remaining / 2)
+    fell_as_far = later <= (0.1 + 0.9 * fall.remaining) * earlier
+    return was_similar & fell_as_far

@@ -48,7 +48,8 @@ class Work(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def family(self) -> tuple[str, ...]:
         """What the work of all handlers has in common with that of each one."""
-        return self.basis, self.service, "tasks" * self.is_of_tasks, *(self.server or ()), self.queue
+        kind = "tasks" if self.is_of_tasks else ""
+        return self.basis, self.service, kind, *(self.server or ()), self.queue
 
     @property
     def key(self) -> str:
@@ -76,57 +77,98 @@ def list_work(counts: WorkCounts, service: str) -> Iterator[Work]:
     for server in own.attempts:
         if server.address != "[other destinations]":
             yield Work(Basis.ATTEMPTS, service, server=server, former_server=_former_server(counts, own, server))
-    for (queue, former), tasks in _consumed_tasks(counts, own).items():
-        yield (whole := Work(Basis.SENT, service, None, True, None, queue, former, tuple(sorted(tasks))))
-        for task in whole.tasks if len(tasks) > 1 else ():
-            yield msgspec.structs.replace(whole, handler=Handler(LABEL_TASK, task), tasks=(task,))
+    yield from _queue_work(counts, service)
+    yield from _status_work(own, service)
+    yield from _rate_work(own, service)
+
+
+def _queue_work(counts: WorkCounts, service: str) -> Iterator[Work]:
+    for (queue, former), tasks in _consumed_tasks(counts, counts.services[service]).items():
+        whole = Work(
+            Basis.SENT, service, is_of_tasks=True, queue=queue, former_queue=former, tasks=tuple(sorted(tasks))
+        )
+        yield whole
+        if len(tasks) > 1:
+            for task in whole.tasks:
+                yield msgspec.structs.replace(whole, handler=Handler(LABEL_TASK, task), tasks=(task,))
+
+
+def _status_work(own: ServiceCounts, service: str) -> Iterator[Work]:
     redirecting = tuple(handler for handler, statuses in own.statuses.items() if _redirects(handler, statuses))
-    routes = [handler for handler in own.calls if handler.label != LABEL_TASK and not handler.is_mixture]
     yield Work(Basis.STATUSES, service, redirecting=redirecting)
-    for route in routes:
-        if len(own.statuses.get(route, ())) > 1:
-            yield Work(Basis.STATUSES, service, route, redirecting=(route,) * (route in redirecting))
+    for handler in own.calls:
+        is_route = handler.label != LABEL_TASK and not handler.is_mixture
+        if is_route and len(own.statuses.get(handler, ())) > 1:
+            yield Work(Basis.STATUSES, service, handler, redirecting=(handler,) if handler in redirecting else ())
+
+
+def _rate_work(own: ServiceCounts, service: str) -> Iterator[Work]:
+    """A single handler is listed only if it was busy, and has stopped while others go on."""
     for is_of_tasks in sorted({handler.label == LABEL_TASK for handler in own.calls}):
-        yield (whole := Work(Basis.RATE, service, None, is_of_tasks))
+        whole = Work(Basis.RATE, service, is_of_tasks=is_of_tasks)
+        yield whole
         handlers = [handler for handler in own.calls if whole.includes(handler) and not handler.is_mixture]
-        silent = [handler for handler in handlers if not own.calls[handler][-3:].any()]
-        for handler in silent if len(silent) < len(handlers) else ():
+        stopped = [handler for handler in handlers if not own.calls[handler][-3:].any()]
+        if stopped == handlers:
+            continue
+        for handler in stopped:
             if own.calls[handler].sum() >= BUSY_RATE * MIN_RATE_MINUTES:
                 yield Work(Basis.RATE, service, handler, is_of_tasks)
 
 
 def series_of(counts: WorkCounts, work: Work) -> WorkSeries:
     """Return the series of a work, which need not have any counts."""
-    own = counts.services[work.service]
     if work.server is not None:
-        servers = filter(None, (work.server, work.former_server))
-        rows = [item for server in servers for item in own.attempts.get(server, {}).items()]
-        callers = own.callers.get(work.server, {}).keys() & own.calls.keys()
-        return _by_status(
-            counts,
-            counts.total(own.calls[handler] for handler in callers),
-            ((status, _is_served(status), row) for status, row in rows),
-        )
+        return _attempt_series(counts, work, work.server)
     if work.basis is Basis.STATUSES:
-        return _by_status(
-            counts,
-            counts.requests(work.service) - own.calls.get(work.handler, 0) if work.handler else None,
-            (
-                (status, class_of(status) is usual, row)
-                for handler in ([work.handler] if work.handler else filter(work.includes, own.statuses))
-                for usual in [StatusClass.REDIRECTED if handler in work.redirecting else StatusClass.SUCCEEDED]
-                for status, row in own.statuses.get(handler, {}).items()
-            ),
-        )
+        return _status_series(counts, work)
     if work.basis is Basis.SENT:
-        keys = {(queue, task) for task in work.tasks for queue in (work.queue, work.former_queue) if queue}
-        everyone = counts.services.values()
-        return WorkSeries(
-            counts.total(other.consumed[key] for other in everyone for key in keys & other.consumed.keys()),
-            counts.total(other.sent[key] for other in everyone for key in keys & other.sent.keys()),
-        )
-    # Scanners and load balancers find a server that its users cannot.
+        return _queue_series(counts, work)
+    return _rate_series(counts, work)
+
+
+def observed_minutes(counts: WorkCounts, work: Work) -> F64:
+    """Return the fraction of each step for which a work's counts are known. A rate needs heartbeats."""
+    if work.basis is Basis.RATE:
+        return counts.lengths * (counts.heartbeats(work.service) > 0)
+    return counts.lengths
+
+
+def _attempt_series(counts: WorkCounts, work: Work, server: Server) -> WorkSeries:
+    own = counts.services[work.service]
+    rows = list(own.attempts.get(server, {}).items())
+    if work.former_server is not None:
+        rows += own.attempts.get(work.former_server, {}).items()
+    callers = own.callers.get(server, {}).keys() & own.calls.keys()
+    control = counts.total(own.calls[handler] for handler in callers)
+    return _by_status(counts, control, ((status, _is_served(status), row) for status, row in rows))
+
+
+def _status_series(counts: WorkCounts, work: Work) -> WorkSeries:
+    own = counts.services[work.service]
+    if work.handler is None:
+        handlers, control = list(filter(work.includes, own.statuses)), None
+    else:
+        handlers, control = [work.handler], counts.requests(work.service) - own.calls.get(work.handler, 0)
+    rows = []
+    for handler in handlers:
+        usual = StatusClass.REDIRECTED if handler in work.redirecting else StatusClass.SUCCEEDED
+        rows += [(status, class_of(status) is usual, row) for status, row in own.statuses.get(handler, {}).items()]
+    return _by_status(counts, control, rows)
+
+
+def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
+    keys = {(queue, task) for task in work.tasks for queue in (work.queue, work.former_queue) if queue}
+    services = counts.services.values()
+    ran = counts.total(other.consumed[key] for other in services for key in keys & other.consumed.keys())
+    sent = counts.total(other.sent[key] for other in services for key in keys & other.sent.keys())
+    return WorkSeries(ran, sent)
+
+
+def _rate_series(counts: WorkCounts, work: Work) -> WorkSeries:
+    own = counts.services[work.service]
     handlers = [handler for handler in own.calls if work.includes(handler)]
+    # Scanners and load balancers find a server that its users cannot.
     routed = [handler for handler in handlers if not handler.is_mixture or _serves(own.statuses.get(handler, {}))]
     return WorkSeries(counts.total(own.calls[handler] for handler in routed), None)
 
@@ -226,7 +268,9 @@ def _consumed_tasks(counts: WorkCounts, own: ServiceCounts) -> dict[tuple[str, s
     queues: dict[str, dict[str, F64]] = defaultdict(dict)
     for (queue, task), ran in own.consumed.items():
         queues[task][queue] = ran
-    for other in counts.services.values() if queues else ():
+    if not queues:
+        return {}
+    for other in counts.services.values():
         for (queue, task), row in other.sent.items():
             if queue in queues[task]:
                 tasks[queue, ""].add(task)

@@ -11,6 +11,8 @@ from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 #: The period that each check reads, and the part before a shortfall that gives the usual rate.
 WINDOW_MINUTES: Final = 120
 BASELINE_MINUTES: Final = 30
+#: The minutes on each side of an onset that show whether a change came at once.
+EDGE_MINUTES: Final = 5
 #: A rate is evidence only once it has been observed for this long.
 MIN_RATE_MINUTES: Final = 20
 #: The smallest rise of the missing share of some work. It is well below a half, which few calls only estimate.
@@ -28,11 +30,11 @@ STOPPED_RATE_MINUTES: Final = 5
 RATE_MINUTES: Final = 12
 #: A low rate is not known well, so pauses occur that would have been very unlikely. This many calls must be missing.
 MIN_RATE_CALLS: Final = 30
-#: By how many standard errors the successes must have fallen: if errors have taken their place, if errors have merely
-#: begun at the same time, and if there is no other evidence.
-REPLACED_ERRORS: Final = 2.2
-COINCIDENT_ERRORS: Final = 3.5
-RATE_ERRORS: Final = 4.5
+#: The z-score that a fall of the successes needs: if errors have taken their place, if errors have merely begun at the
+#: same time, and if there is no other evidence.
+MIN_REPLACED_Z: Final = 2.2
+MIN_COINCIDENT_Z: Final = 3.5
+MIN_RATE_Z: Final = 4.5
 #: The usual rate per minute from which a single route is missed, and from which a shortfall can be severe.
 BUSY_RATE: Final = 8
 #: Workers that spend more of their time in tasks have a backlog, which other checks judge.

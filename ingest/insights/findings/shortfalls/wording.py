@@ -8,8 +8,8 @@ from ingest.insights.findings.findings import Condition, Finding, endpoint, serv
 from ingest.insights.findings.kinds import SYMPTOM_TRAITS, FindingKind, SymptomKind
 from ingest.insights.findings.shortfalls.expectations import Basis
 from ingest.insights.findings.shortfalls.jobs import WatchedJob
+from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.shortfalls.thresholds import STOPPED_SHARE
-from ingest.insights.findings.shortfalls.tracking import Shortfall
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import StatusClass, blames_server, class_of
 from ingest.text.process_state_lines import every
