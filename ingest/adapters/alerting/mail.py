@@ -8,10 +8,11 @@ import ssl
 import textwrap
 import time
 from contextlib import ExitStack, closing, suppress
+from email import policy
+from email.message import EmailMessage
+from email.utils import formatdate, make_msgid
 from typing import Final
 from urllib.parse import urlsplit
-
-from django.core.mail import EmailMessage, make_msgid
 
 from ingest.adapters.alerting import webhook
 from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, bounded_socket
@@ -67,8 +68,16 @@ def _message(text: str, sender: str, recipient: str) -> bytes:
     subject = textwrap.shorten("[phlareweb] " + text.partition("\n")[0], _MAX_SUBJECT_CHARACTERS, placeholder="…")
     # A mail client would decode an encoded word in a value.
     subject = subject.replace("=?", "= ?")
-    headers = {"Auto-Submitted": "auto-generated", "Message-ID": make_msgid(domain=sender.partition("@")[2])}
-    return bytes(EmailMessage(subject, text, sender, [recipient], headers=headers).message().as_bytes(linesep="\r\n"))
+    # An 8-bit body would need the extension 8BITMIME at each relay.
+    message = EmailMessage(policy.SMTP.clone(cte_type="7bit"))
+    message["Subject"] = subject
+    message["From"] = sender
+    message["To"] = recipient
+    message["Date"] = formatdate()
+    message["Message-ID"] = make_msgid(domain=sender.partition("@")[2])
+    message["Auto-Submitted"] = "auto-generated"
+    message.set_content(text, cte="quoted-printable")
+    return message.as_bytes()
 
 
 def _failure(error: smtplib.SMTPException, address: ServerUrl) -> DeliveryResult:

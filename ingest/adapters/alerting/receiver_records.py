@@ -180,6 +180,13 @@ class ReceiverRecords:
         with _redis():
             self._client.hdel(_rejections_key(receiver), msgspec.json.encode(subject))
 
+    def clear_rejections(self, receiver: ReceiverInfo, tenant: str) -> None:
+        """Forget all of a tenant's notifications that a receiver has rejected."""
+        with _redis():
+            fields: Any = self._client.hkeys(_rejections_key(receiver))
+            if own := [field for field in fields if _subjects.decode(field).tenant == tenant]:
+                self._client.hdel(_rejections_key(receiver), *own)
+
     def pause(self, receiver: ReceiverInfo, seconds: float) -> None:
         """Record that the receiver wants no message from any worker for ``seconds``."""
         with _redis():

@@ -46,6 +46,11 @@ log = structlog.get_logger(__name__)
 _ALERTS_PATH: Final = "/api/v2/alerts"
 _CHECK_URL: Final = "Check that the URL is an incoming webhook of the chosen service. For Discord, append /slack."
 _CHECK_PARAMETERS: Final = "Check the key, topic or recipient in the URL."
+#: Problem and advice by HTTP status. A bot has no user name or password.
+_TELEGRAM_PROBLEMS: Final = {
+    401: ("Telegram rejects the bot's token", "Check the token in the URL."),
+    403: ("The bot may not write to this chat", "Start or unblock the bot, or add it to the group or channel."),
+}
 _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 
 
@@ -78,6 +83,9 @@ class ReceiverEndpoint:
         for address, body in REQUESTS_BY_FORMAT[self.message_format](self.address, message):
             if (result := post(address, path, body, headers, blocklist)).problem:
                 break
+        if self.message_format is MessageFormat.TELEGRAM and result.status in _TELEGRAM_PROBLEMS:
+            problem, advice = _TELEGRAM_PROBLEMS[result.status]
+            return replace(result, problem=f"{problem} (HTTP {result.status}).", advice=advice)
         return result
 
 
@@ -176,7 +184,20 @@ class NotificationSender:
     def send_test(
         self, endpoint: ReceiverEndpoint, order: ReceiverTestRequest, site: str, now_ms: int
     ) -> DeliveryResult:
-        """Send a test notification in the same format as a real notification."""
+        """Send a test notification in the same format as a real notification.
+
+        Its success shows that the receiver has been repaired. A message that it still rejects is recorded again at its
+        next retry.
+        """
+        result = self._deliver_test(endpoint, order, site, now_ms)
+        if not result.problem:
+            with suppress(UnavailableError):
+                self.records.clear_rejections(endpoint.named, order.tenant)
+        return result
+
+    def _deliver_test(
+        self, endpoint: ReceiverEndpoint, order: ReceiverTestRequest, site: str, now_ms: int
+    ) -> DeliveryResult:
         summary = (Piece("Test by ", True), Piece(order.by, False), Piece(" from phlareweb; nothing is wrong.", True))
         if endpoint.named.kind is ReceiverKind.RELEASE_WEBHOOK:
             nothing = Comparison(SideSize(0, 0), SideSize(0, 0), ComparisonVerdict.EQUAL)

@@ -45,6 +45,11 @@ _LEVELS: Final = {
 _WEB_URL: Final = re.compile(r"https?://[^\s/\\]\S*", re.IGNORECASE)
 
 
+def severity_level(severity: str) -> SeverityLevel:
+    """Return the level of a ``severity`` label's value."""
+    return _LEVELS.get(severity.lower(), SeverityLevel.UNSPECIFIED)
+
+
 @dataclass(frozen=True, slots=True)
 class ActiveAlert:
     """A pending or firing alert, and the silence that applies to it."""
@@ -64,7 +69,7 @@ class ActiveAlert:
 
     @property
     def level(self) -> SeverityLevel:
-        return _LEVELS.get(self.severity.lower(), SeverityLevel.UNSPECIFIED)
+        return severity_level(self.severity)
 
     @property
     def runbook_url(self) -> str:

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import xxhash
 
+from ingest.alerting.rules.alert_groups import SeverityLevel, severity_level
 from ingest.text.receiver_urls import MessageFormat, query_parameters, without_query
 from ingest.text.urls import ServerUrl
 
@@ -27,8 +28,6 @@ _CODE_SPAN: Final = re.compile(r"`([^`\n]*)`")
 _MAX_NTFY_BYTES: Final = 4000
 _NTFY_DEFAULT_PRIORITY, _NTFY_HIGH_PRIORITY = 3, 4
 _MAX_PAGERDUTY_SUMMARY_BYTES: Final = 1024
-#: PagerDuty's severities in ascending order. The last two have high urgency.
-_SEVERITIES: Final = ("info", "warning", "error", "critical")
 
 
 def plain_text(message: WebhookMessage) -> str:
@@ -74,7 +73,9 @@ def _ntfy(address: ServerUrl, message: WebhookMessage) -> PostRequests:
     body = {
         "topic": topic,
         "message": _truncated(plain_text(message), _MAX_NTFY_BYTES),
-        "priority": _NTFY_HIGH_PRIORITY if worst and _severity(worst) == "critical" else _NTFY_DEFAULT_PRIORITY,
+        "priority": _NTFY_HIGH_PRIORITY
+        if worst and _level(worst) is SeverityLevel.CRITICAL
+        else _NTFY_DEFAULT_PRIORITY,
     }
     yield replace(address, url=url._replace(path=f"{root}/").geturl()), body | ({"click": link} if link else {})
 
@@ -87,20 +88,22 @@ def _pagerduty(address: ServerUrl, message: WebhookMessage) -> PostRequests:
     """
     group, worst = xxhash.xxh128_hexdigest(message["groupKey"].encode()), _worst_firing(message)
     target, event = without_query(address), {"routing_key": query_parameters(address)["routing_key"]}
-    keys = [f"{group}-low", f"{group}-high"]
+    low_key, high_key = f"{group}-low", f"{group}-high"
+    resolved_keys = [low_key, high_key]
     if worst:
-        labels, severity = worst["labels"], _severity(worst)
+        labels, level = worst["labels"], _level(worst)
         summary = worst["annotations"].get("summary") or labels["alertname"]
         payload = {
             "summary": _truncated(summary, _MAX_PAGERDUTY_SUMMARY_BYTES),
             "source": labels.get("service_name") or "phlareweb",
-            "severity": severity,
+            "severity": level.name.lower(),
             "custom_details": {"text": plain_text(message), "labels": labels},
         }
         links = [{"href": worst["generatorURL"], "text": "Open in phlareweb"}] if worst["generatorURL"] else []
-        key = keys.pop(severity in _SEVERITIES[-2:])
+        key = high_key if level >= SeverityLevel.ERROR else low_key
+        resolved_keys.remove(key)
         yield target, {**event, "event_action": "trigger", "dedup_key": key, "payload": payload, "links": links}
-    for key in keys:
+    for key in resolved_keys:
         # A truncated list may omit the alerts that still fire.
         if message["status"] == "resolved" or not message["truncatedAlerts"]:
             yield target, {**event, "event_action": "resolve", "dedup_key": key}
@@ -119,13 +122,13 @@ REQUESTS_BY_FORMAT: Final[Mapping[MessageFormat, Callable[[ServerUrl, WebhookMes
 
 def _worst_firing(message: WebhookMessage) -> Mapping[str, Any] | None:
     firing: list[Mapping[str, Any]] = [alert for alert in message.get("alerts", ()) if alert["status"] == "firing"]
-    return max(firing, key=lambda alert: _SEVERITIES.index(_severity(alert)), default=None)
+    return max(firing, key=_level, default=None)
 
 
-def _severity(alert: Mapping[str, Any]) -> str:
-    """Return one of ``_SEVERITIES``. An unknown one is ``error``, which is Alertmanager's default for PagerDuty."""
-    severity: str = alert["labels"].get("severity", "").lower()
-    return severity if severity in _SEVERITIES else "info" if severity == "none" else "error"
+def _level(alert: Mapping[str, Any]) -> SeverityLevel:
+    """Return one of the four levels that PagerDuty has too. An unknown one is an error, as Alertmanager sends it."""
+    level = severity_level(alert["labels"].get("severity", ""))
+    return SeverityLevel.ERROR if level is SeverityLevel.UNSPECIFIED else level
 
 
 def _link(message: WebhookMessage) -> str:

@@ -16,7 +16,7 @@ from django.conf import settings as current
 from msgspec import structs
 from structlog.testing import capture_logs
 
-from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind
+from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind, ReceiverTestRequest
 from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
 from ingest.alerting.rules.alerts import Alert, AlertState
@@ -174,3 +174,16 @@ def test_forbidden_networks_apply_only_to_added_receivers(chat: Script, settings
     added = replace(operators, named=structs.replace(operators.named, is_added=True))
     problems = [receivers.get_sender().deliver(endpoint, TAXES, {}).problem for endpoint in (operators, added)]
     assert (problems, len(chat.requests)) == (["", "The receiver's address is in a forbidden network."], 1)
+
+
+def test_a_successful_test_clears_the_rejections_of_its_tenant(chat: Script) -> None:
+    (endpoint,), sender = receivers.endpoints(ReceiverKind.WEBHOOK), receivers.get_sender()
+    for subject in (TAXES, NotificationSubject("team-b", "SlowTaxes")):
+        sender.records.record_rejection(endpoint.named, subject, "No such chat.")
+
+    def tenants_after_test() -> list[str]:
+        sender.send_test(endpoint, ReceiverTestRequest("webhook", "team-a", "admin"), "", 0)
+        [(_, state)] = sender.records.states([endpoint.named])
+        return sorted(subject.tenant for subject in state.refused)
+
+    assert [tenants_after_test() for _ in range(4)] == [["team-a", "team-b"]] * 3 + [["team-b"]]

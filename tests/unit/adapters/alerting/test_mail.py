@@ -73,6 +73,7 @@ def test_the_text_arrives_unchanged(tls, start, option):
     assert (envelope.mail_from, envelope.rcpt_tos) == ("phlare@example.com", ["ops+alerts@example.com"])
     assert mail["Subject"].strip() == "[phlareweb] café is slow: 28 ms → 798 ms = ?utf-8?q?x?="
     assert mail.get_content().splitlines() == TEXT.splitlines()
+    assert envelope.content.isascii()
     assert bool(mailbox.logins) is (LOGIN in start)
 
 

@@ -15,10 +15,13 @@ from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.alerting.rules.service_payloads import REQUESTS_BY_FORMAT
 from ingest.alerting.rules.templates import Piece
+from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.incidents.wording import as_alert
 from ingest.text.networks import parse_blocklist
 from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
 from ingest.text.urls import InvalidUrlError
 from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.findings.troubles import MINUTE_MS, START_MS, notifications, outage, rise
 
 ROUTE = "GET /<users/all>/<b>&[a](b)*c*"
 LINK = "https://profiles.example/incidents?id=7&tenant=a"
@@ -107,13 +110,45 @@ def test_long_texts_fit_the_limits_of_the_services():
 
 
 def test_pagerduty_gets_the_required_fields():
-    (path, event), _ = send(MessageFormat.PAGERDUTY, message(severity="page"))
+    (path, event), _ = send(MessageFormat.PAGERDUTY, message(severity="high"))
     assert (path, event["routing_key"], event["event_action"]) == ("/v2/enqueue", KEY, "trigger")
     assert event["payload"].items() >= {("summary", f"shop fails: {ROUTE}"), ("source", "shop"), ("severity", "error")}
     assert (event["links"][0]["href"], len(event["dedup_key"]) <= 255) == (LINK, True)
 
 
-def test_pagerduty_has_one_open_alert_per_incident_with_its_current_severity():
+@pytest.mark.parametrize(
+    ("severity", "in_pagerduty", "in_ntfy"),
+    [("page", "critical", 4), ("Ticket", "warning", 3), ("low", "info", 3), ("p1", "error", 3)],
+)
+def test_a_severity_has_the_rank_that_the_alerts_page_gives_it(severity, in_pagerduty, in_ntfy):
+    assert send(MessageFormat.PAGERDUTY, message(severity))[0][1]["payload"]["severity"] == in_pagerduty
+    assert send(MessageFormat.NTFY, message(severity))[0][1]["priority"] == in_ntfy
+
+
+def test_a_blocked_telegram_bot_is_not_advised_to_set_a_password():
+    with serving(ScriptedResponse(403)) as service:
+        address, parsed = parse_receiver_url(f"telegram+{service.url}{PATHS[MessageFormat.TELEGRAM]}")
+        endpoint = ReceiverEndpoint(ReceiverInfo("ops", ReceiverKind.WEBHOOK, "", ""), address, "", parsed)
+        assert "unblock the bot" in endpoint.send(message(), "", {}, parse_blocklist(())).advice
+
+
+def test_an_incident_that_gets_worse_has_two_alerts_in_pagerduty_until_it_ends():
+    slow, down = rise("shop", "/"), outage(FindingKind.DOWN, "shop")
+    checks = (START_MS + 5 * MINUTE_MS, [slow]), (START_MS + 6 * MINUTE_MS, [slow, down])
+    open_alerts, seen = {}, []
+    for _, incident in notifications(checks):
+        for number in range(len(incident.escalations_ms) + 1):
+            sent = for_webhook(AlertOrigin("", "", 0), [as_alert(incident, number)], (), "127.0.0.1")
+            for _, event in send(MessageFormat.PAGERDUTY, sent):
+                if event["event_action"] == "resolve":
+                    open_alerts.pop(event["dedup_key"], None)
+                else:
+                    open_alerts.setdefault(event["dedup_key"], event["payload"]["severity"])
+        seen.append(list(open_alerts.values()))
+    assert seen == [["warning"], ["warning", "critical"], []]
+
+
+def test_pagerduty_has_one_open_alert_per_group_with_its_current_severity():
     address, _ = parse_receiver_url(f"pagerduty+http://127.0.0.1{PATHS[MessageFormat.PAGERDUTY]}")
     generator, ongoing, open_alerts = random.Random(1), {}, {}
     for _ in range(200):
