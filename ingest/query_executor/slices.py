@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TypeVar
+from operator import attrgetter
+from typing import Any, TypeVar
 
 import msgspec
 import numpy as np
@@ -38,6 +39,11 @@ LIGHT_BYTES = 512 << 20
 #: A selection with at most this share of a block's series, such as one service of many, counts as half a block.
 #: Larger slices would save messages, but leave all threads but one idle.
 NARROW = 1 / 8
+#: The lists of a reply whose entries the querier combines itself, so that joining only concatenates them.
+_CONCATENATED = (
+    "gone", "damaged", "whole", "held", "digests", "identities", "timestamps", "points", "integrals", "totals",
+    "functions", "costs", "cardinalities", "samples", "weights",
+)  # fmt: skip
 
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:
@@ -63,38 +69,22 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
     if len(replies) == 1:
         return replies[0]
     profile, weight = merged_profiles(replies)
-    values = [reply.values for reply in replies if reply.values is not None]
-    sampled = _all(reply.sampled for reply in replies)
+    lists: dict[str, Any] = {name: _all(map(attrgetter(name), replies)) for name in _CONCATENATED}
     return ReadReply(
+        **lists,
         rows=sum(reply.rows for reply in replies),
-        gone=_all(reply.gone for reply in replies),
-        damaged=_all(reply.damaged for reply in replies),
-        digests=_all(reply.digests for reply in replies),
-        identities=_all(reply.identities for reply in replies),
-        points=_all(reply.points for reply in replies),
         profile=b"" if profile is None else encode_stack_profile(profile),
-        series=[msgspec.Raw(encoded) for encoded in _each_once(map(bytes, reply.series) for reply in replies)],
-        strings=_each_once(reply.strings for reply in replies),
-        held=_all(reply.held for reply in replies),
-        functions=_all(reply.functions for reply in replies),
-        samples=_all(reply.samples for reply in replies),
-        whole=_all(reply.whole for reply in replies),
-        values=(min(low for low, _ in values), max(high for _, high in values)) if values else None,
         weight=weight,
         coverage=_coverage(replies),
-        integrals=_all(reply.integrals for reply in replies),
-        timestamps=_all(reply.timestamps for reply in replies),
-        totals=_all(reply.totals for reply in replies),
+        series=_distinct_series(replies),
+        strings=_each_once(reply.strings for reply in replies),
+        values=_value_range(replies),
+        sampled=_joined_sampled(replies),
         excess=next((reply.excess for reply in replies if reply.excess), None),
-        cardinalities=_all(reply.cardinalities for reply in replies),
-        costs=_all(reply.costs for reply in replies),
-        weights=_all(reply.weights for reply in replies),
-        sampled=[joined(sampled)] if sampled else [],
-        is_estimable=any(reply.is_estimable for reply in replies)
-        and not any(reply.prevents_estimate for reply in replies),
+        # A worker of an earlier version ignores options that it does not know, so each slice must confirm them.
         in_band=all(reply.in_band for reply in replies),
-        is_filtered=any(reply.is_filtered for reply in replies)
-        and all(reply.is_filtered for reply in replies if reply.rows),
+        is_filtered=_is_filtered(replies),
+        is_estimable=_is_estimable(replies),
     )
 
 
@@ -109,6 +99,34 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
         return merge_profiles(profiles) if with_profile else None, 0.0
     # A worker of an earlier version returns plain sums.
     return merge_weighted(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in with_profile), strict=True))
+
+
+def _distinct_series(replies: Sequence[ReadReply]) -> list[msgspec.Raw]:
+    """Equal labels have equal encodings, so they need not be decoded."""
+    return [msgspec.Raw(encoded) for encoded in _each_once(map(bytes, reply.series) for reply in replies)]
+
+
+def _value_range(replies: Sequence[ReadReply]) -> tuple[int, int] | None:
+    ranges = [reply.values for reply in replies if reply.values is not None]
+    if not ranges:
+        return None
+    return min(low for low, _ in ranges), max(high for _, high in ranges)
+
+
+def _joined_sampled(replies: Sequence[ReadReply]) -> list[ReadReply]:
+    sampled = _all(reply.sampled for reply in replies)
+    return [joined(sampled)] if sampled else []
+
+
+def _is_filtered(replies: Sequence[ReadReply]) -> bool:
+    """A slice without rows has nothing to filter, so it need not confirm the filter."""
+    has_unfiltered_rows = any(reply.rows and not reply.is_filtered for reply in replies)
+    return any(reply.is_filtered for reply in replies) and not has_unfiltered_rows
+
+
+def _is_estimable(replies: Sequence[ReadReply]) -> bool:
+    is_prevented = any(reply.prevents_estimate for reply in replies)
+    return any(reply.is_estimable for reply in replies) and not is_prevented
 
 
 def _coverage(replies: Sequence[ReadReply]) -> bytes:
