@@ -116,8 +116,7 @@ class ReleaseVerdicts:
         """Count the profiles of both releases that were due at ``judged_ms``, with one query that reads no stacks."""
         common = tuple(matcher for matcher in after.matchers if matcher in before.matchers)
         end_ms = max(after.start_ms, min(after.end_ms, judged_ms - _DELIVERY_MS))
-        totals = self.querier.totals(replace(after, matchers=common, end_ms=end_ms), end_ms - after.start_ms + 1, ())
-        return QueryResult(totals.profiles, totals.sources, totals.profiles)
+        return self.querier.count(replace(after, matchers=common, end_ms=end_ms))
 
 
 def _within(before: Selection, after: Selection, start_ms: int, end_ms: int) -> tuple[Selection, Selection]:

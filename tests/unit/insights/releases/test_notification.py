@@ -64,8 +64,8 @@ class Scene:
     def reads_all_of(self, sel):
         return True
 
-    def totals(self, sel, step_ms, group_by):
-        return QueryResult(None, SourceReport(), 100)
+    def count(self, sel):
+        return QueryResult(100, SourceReport(), 100)
 
     def count_deletions(self, sel):
         return 0
