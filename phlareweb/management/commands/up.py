@@ -111,6 +111,7 @@ class Command(BaseCommand):
     def handle(self, *_args: Any, **arguments: Any) -> None:
         if arguments["data_dir"] is not None:
             _restart_on(arguments["data_dir"].expanduser().absolute())
+        _restart_for_small_shards(_replication_factor(arguments))
         self.check(tags=[TAG])
         if (settings.DATA_DIR / RESTORE_MARK).exists():
             raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `phlareweb restore` again.")
@@ -175,6 +176,17 @@ def _restart_on(data_dir: Path) -> None:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
+def _replication_factor(arguments: dict[str, Any]) -> int:
+    return arguments["replication_factor"] or min(3, arguments["ingesters"])
+
+
+def _restart_for_small_shards(factor: int) -> None:
+    """Re-execute this command if the settings reject a shard size only because they assume more replicas."""
+    if 0 < factor <= settings.LIMITS.ingestion_tenant_shard_size < settings.RING.replication_factor:
+        os.environ["PHLARE_REPLICATION_FACTOR"] = str(factor)
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+
+
 def _kernels_are_missing() -> bool:
     """Return whether any kernels need compiling. If no cache folder is writable, kernels are cached in the data
     directory.
@@ -188,7 +200,7 @@ def _kernels_are_missing() -> bool:
 def _options(arguments: dict[str, Any]) -> Options:
     """Validate the arguments and build the options. Raises ``CommandError`` for invalid values."""
     ingesters, zones, workers = arguments["ingesters"], arguments["zones"], arguments["web_workers"]
-    factor = arguments["replication_factor"] or min(3, ingesters)
+    factor = _replication_factor(arguments)
     if not 1 <= ingesters <= MAX_INGESTERS:
         raise CommandError(f"--ingesters must be from 1 to {MAX_INGESTERS}.")
     if not 1 <= arguments["port"] <= MAX_PORT:
