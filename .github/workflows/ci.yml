@@ -23,7 +23,7 @@ jobs:
     outputs:
       stages: ${{ steps.list.outputs.stages }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - id: list
         shell: bash
         run: .ci/run --list all | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
@@ -46,11 +46,11 @@ jobs:
         run: |
           apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git bzip2
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
         with:
           node-version: "20"
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         if: matrix.stage == 'external' || matrix.stage == 'clients'
         with:
           go-version: "1.26"
@@ -59,7 +59,7 @@ jobs:
         if: matrix.stage == 'profiler'
         with:
           init-shell: none
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           # Compiled kernels and built clients. Each entry is keyed by its content.
           path: ~/.cache/phlareweb-tests

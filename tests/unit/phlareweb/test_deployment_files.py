@@ -161,7 +161,8 @@ def test_no_template_has_a_working_secret() -> None:
     example = settings_of(DEPLOY / "compose" / ".env.example")
     assert {name for name, (value,) in example.items() if value} == {"S3_ACCESS_KEY_ID"}
     compose = (DEPLOY / "compose" / "compose.yaml").read_text(encoding="utf-8")
-    assert set(re.findall(r"\$\{(.*?)\}", compose)) == {f"{name}:?" for name in example}
+    optional = {"PHLARE_SITE_URL:-", "PHLARE_HEARTBEAT_URL:-"}
+    assert set(re.findall(r"\$\{(.*?)\}", compose)) == {f"{name}:?" for name in example} | optional
 
 
 @pytest.mark.parametrize(
