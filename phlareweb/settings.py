@@ -276,6 +276,8 @@ CELERY_TASK_IGNORE_RESULT = True
 CELERY_RESULT_BACKEND = None
 CELERY_TASK_DEFAULT_QUEUE = "phlare.general"
 CELERY_TASK_ACKS_LATE = False
+#: No task is acknowledged late, so this only prevents a deprecation warning at each reconnect.
+CELERY_WORKER_CANCEL_LONG_RUNNING_TASKS_ON_CONNECTION_LOSS = True
 CELERY_WORKER_PREFETCH_MULTIPLIER = 1
 CELERY_WORKER_HIJACK_ROOT_LOGGER = False
 CELERY_WORKER_REDIRECT_STDOUTS = False
@@ -314,7 +316,7 @@ if INGEST.release_webhook:
         "options": {"queue": "phlare.general"},
     }
 if ROLE in ("ingester", "worker"):
-    CELERY_IMPORTS = ("ingest.tasks",)
+    CELERY_IMPORTS = ("ingest.tasks", "ingest.adapters.redis.inspect_commands")
 
 # --------------------------------------------------------------------------------------------------------------- web
 

@@ -104,7 +104,10 @@ class RingView:
         """Return the buckets of the last minutes' outcomes. Empty if Redis is unavailable."""
         if self._ring.stale_since is None:
             with suppress(redis.RedisError):
-                return read_buckets(self._client, SHOWN_BUCKETS)
+                buckets = read_buckets(self._client, SHOWN_BUCKETS)
+                if not buckets[max(buckets)]:  # its first report is not due yet
+                    buckets.popitem()
+                return buckets
         return {}
 
     def shut_down(self) -> list[str]:

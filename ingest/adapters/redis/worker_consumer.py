@@ -9,7 +9,6 @@ import kombu
 import structlog
 from celery import signals
 from celery.worker.consumer import Consumer
-from celery.worker.control import inspect_command
 from celery.worker.request import Request
 from celery.worker.state import maybe_shutdown
 from vine import promise
@@ -90,11 +89,3 @@ class _EventRelay:
         while self._pending and self.enabled:
             event, fields = self._pending.popleft()
             self._consumer.event_dispatcher.send(event, **fields)
-
-
-@inspect_command()
-def active_queues(state: Any) -> list[dict[str, Any]]:
-    """List the task queues that a worker is consuming, on any thread."""
-    consumer = state.consumer
-    of_event_loop = consumer.task_consumer.queues if consumer.task_consumer else []
-    return [queue.as_dict(recurse=True) for queue in (*of_event_loop, *consumer.threaded_queues)]

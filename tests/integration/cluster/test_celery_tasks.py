@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import socket
 from contextlib import closing
 
 import pytest
@@ -36,7 +37,18 @@ def cluster(tmp_path, server):  # noqa: F811
 
 def inspect(cluster, command):
     """Return the replies of the ingesters to ``celery inspect``."""
-    arguments = ["-m", "celery", "-A", "phlareweb", "inspect", command, "--json", "--timeout=5"]
+    nodes = ",".join(f"{name}@{socket.gethostname()}" for name in INGESTERS)
+    arguments = [
+        "-m",
+        "celery",
+        "-A",
+        "phlareweb",
+        "inspect",
+        command,
+        "--json",
+        "--timeout=60",
+        f"--destination={nodes}",
+    ]
     done = launcher.run(arguments, cluster.environment)
     assert done.returncode == 0, done.stderr
     replies = {node.partition("@")[0]: reply for node, reply in json.loads(done.stdout).items()}
@@ -61,6 +73,8 @@ def test_inspect_and_events_show_each_ingester_its_queues_and_its_writes(cluster
     for name, queues in inspect(cluster, "active_queues").items():
         assert [queue["name"] for queue in queues] == [f"ingester.{name}", f"ingester.{name}.read"]
     assert [stats["total"]["ingest.write"] for stats in inspect(cluster, "stats").values()] == [1, 1, 1]
+    for command in ("stats", "conf", "report"):
+        assert cluster.environment["PHLARE_REDIS_URL"] not in str(inspect(cluster, command)), "it may have a password"
 
 
 def test_every_ingester_still_consumes_after_200_broken_connections(cluster):
