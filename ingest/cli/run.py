@@ -94,6 +94,7 @@ def _parser() -> argparse.ArgumentParser:
         help="Label to add to all profiles; repeatable.",
     )
     add("--memory", action="store_true", help="Also profile allocations and memory in use.")
+    add("--native-memory", action="store_true", help="Like --memory, including what C libraries get from malloc.")
     add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
     add("--sql", action="store_true", help="Also send SQL statements, with all literals removed.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
@@ -136,6 +137,7 @@ def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
         "PHLARE_AGENT_TOKEN": token,
         "PHLARE_AGENT_TENANT": tenant,
         "PHLARE_AGENT_MEMORY": "1" if options.memory else "",
+        "PHLARE_AGENT_NATIVE_MEMORY": "1" if options.native_memory else "",
         "PHLARE_AGENT_SOURCE": "1" if options.source else "",
         "PHLARE_AGENT_SQL": "1" if options.sql else "",
         "PHLARE_AGENT_LABELS": format_labels(_labels(options)),

@@ -169,6 +169,9 @@ def observe_queries(
 def hook_allocators() -> bool:
     """Sample Python's allocators; return whether that works."""
 
+def hook_c_allocator() -> None:
+    """Sample ``malloc`` and its relatives in all libraries, after :func:`hook_allocators`. Raises OSError."""
+
 def hook_numpy(api_capsule: object, /) -> bool:
     """Sample NumPy's default allocator; return whether that works."""
 

@@ -57,6 +57,7 @@ class AgentConfig:
     labels: tuple[tuple[str, str], ...] = ()  #: added to every profile
     clock: Clock = Clock.CPU
     memory: bool = False
+    native_memory: bool = False  #: also sample the C allocator; only with ``memory``
     sample_rate_hz: int = DEFAULT_SAMPLE_RATE_HZ
     is_rate_fixed: bool = False  #: the user has set the rate, even if to its default
     upload_seconds: int = 10
@@ -81,7 +82,7 @@ class AgentConfig:
     @property
     def description(self) -> str:
         """The version, and the options that change what is measured or what a call costs. The server compares these."""
-        options = [name for name in ("memory", "outgoing", "queue_time", "sql") if getattr(self, name)]
+        options = [name for name in ("memory", "native_memory", "outgoing", "queue_time", "sql") if getattr(self, name)]
         return f"{VERSION} ({', '.join(options)})" if options else VERSION
 
 
@@ -106,6 +107,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
     }
     otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip() if naming(env) is Naming.PROGRAM else ""
     free_text = env.env_bool("PHLARE_AGENT_FREE_TEXT", True)
+    native_memory = env.env_bool("PHLARE_AGENT_NATIVE_MEMORY", False)
     return AgentConfig(
         url=url,
         application=env.env_text("PHLARE_AGENT_APPLICATION") or otel_service or application,
@@ -113,7 +115,8 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         tenant=env.env_text("PHLARE_AGENT_TENANT"),
         labels=tuple((name, value) for name, value in labels.items() if value),
         clock=Clock(env.env_choice("PHLARE_AGENT_CLOCK", Clock.CPU, list(Clock))),
-        memory=env.env_bool("PHLARE_AGENT_MEMORY", False),
+        memory=env.env_bool("PHLARE_AGENT_MEMORY", False) or native_memory,
+        native_memory=native_memory,
         source=env.env_bool("PHLARE_AGENT_SOURCE", False) and free_text,
         sql=env.env_bool("PHLARE_AGENT_SQL", False) and free_text,
         outgoing=env.env_bool("PHLARE_AGENT_OUTGOING", True) and free_text,

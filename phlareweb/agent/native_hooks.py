@@ -13,6 +13,7 @@ from typing import Any
 from phlareweb.agent import _native
 from phlareweb.agent.config import AgentConfig, LockLabel
 from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.lock_sites import creation_site
 from phlareweb.agent.wrapping import Scope, wrap
@@ -30,7 +31,7 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     import_hooks.register("asgiref.current_thread_executor", _hook_async_to_sync)
     gc.callbacks.append(_native.on_collection)
     if config.memory:
-        _hook_allocators(import_hooks)
+        _hook_allocators(config, import_hooks)
 
 
 def _hook_signals() -> None:
@@ -96,7 +97,7 @@ def _hook_async_to_sync(module: Any) -> None:
     wrap(module.CurrentThreadExecutor, "run_until_future", around=_TaskWait)
 
 
-def _hook_allocators(import_hooks: ImportHooks) -> None:
+def _hook_allocators(config: AgentConfig, import_hooks: ImportHooks) -> None:
     def hook_numpy(numpy: Any) -> None:
         core = sys.modules.get("numpy._core._multiarray_umath") or sys.modules["numpy.core._multiarray_umath"]
         # The table of the C API has the allocator since 1.22, and a new major version may rearrange it.
@@ -104,7 +105,18 @@ def _hook_allocators(import_hooks: ImportHooks) -> None:
         if not (1, 22) <= version < (3, 0) or not _native.hook_numpy(core._ARRAY_API):
             report_once(f"the arrays of NumPy {numpy.__version__} are shown as resident memory without a stack")
 
-    if _native.hook_allocators():
-        import_hooks.register("numpy", hook_numpy)
-    else:
+    if not _native.hook_allocators():
         report_once("allocations are not profiled: Python's allocators cannot be hooked")
+        return
+    import_hooks.register("numpy", hook_numpy)
+    if config.native_memory:
+        _hook_c_allocator()
+
+
+def _hook_c_allocator() -> None:
+    try:
+        _native.hook_c_allocator()
+    except OSError as error:
+        if not is_own_error(error):
+            raise
+        report_once(f"native memory is shown without stacks: malloc cannot be hooked ({error.strerror})")

@@ -95,11 +95,19 @@ def compare(python: str, profiler: Sequence[str], module: str) -> int:
     return sum(not reason for reason in reasons.values())
 
 
+def add_memory_options(parser: argparse.ArgumentParser) -> None:
+    """Accept the memory options of ``phlare run``, and list those given in the attribute ``memory``."""
+    for option in ("--memory", "--native-memory"):
+        parser.add_argument(
+            option, action="append_const", const=option, dest="memory", default=[], help="of phlare run"
+        )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser("make cpython-tests ARGS=", description=__doc__)
     parser.add_argument("modules", nargs="*", help="without the prefix test_")
     parser.add_argument("--python", default=sys.executable)
-    parser.add_argument("--memory", action="store_true", help="also profile allocations")
+    add_memory_options(parser)
     options = parser.parse_args()
     listed = subprocess.run([options.python, "-m", "test", "--list-tests"], capture_output=True, text=True).stdout
     modules = options.modules or [name for name in MODULES.split() if re.search(rf"\btest_{name}\b", listed)]
@@ -109,7 +117,7 @@ def main() -> None:
     problems = 0
     for module in modules:
         with receiving() as receiver:
-            problems += compare(options.python, receiver.phlare_run(*["--memory"] * options.memory), module)
+            problems += compare(options.python, receiver.phlare_run(*options.memory), module)
             if not receiver.samples:
                 sys.exit(f"{module} was not profiled")
     print(f"{problems} crashes and unexplained differences")

@@ -27,6 +27,8 @@ uint32_t log_generation;
 
 static uint64_t appended;
 static atomic_flag locked = ATOMIC_FLAG_INIT;
+/* Positive from before this thread takes the lock until after it releases it. A signal handler may add another one. */
+static THREAD_LOCAL volatile sig_atomic_t lock_attempts;
 
 static bool map_part(char *address, size_t size, int file, off_t offset) {
     return mmap(address, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, file, offset) != MAP_FAILED;
@@ -58,19 +60,34 @@ void log_close(void) {
 
 /* Spins briefly, because all cores get their timer tick at the same time. */
 bool log_try_lock(void) {
+    lock_attempts++;
     if (!atomic_flag_test_and_set(&locked)) return true;
     for (int64_t end = read_clock(CLOCK_MONOTONIC) + MAX_SPIN_NS; read_clock(CLOCK_MONOTONIC) < end;)
         if (!atomic_flag_test_and_set(&locked)) return true;
+    lock_attempts--;
     return false;
 }
 
+/* `free` may wait here, so this neither changes `errno` nor calls libc's `nanosleep`, a cancellation point. */
 void log_lock(void) {
-    while (!log_try_lock()) nanosleep(&(struct timespec){0, MAX_SPIN_NS}, NULL);
+    while (!log_try_lock()) {
+        int saved_errno = errno;
+        syscall(SYS_clock_nanosleep, CLOCK_MONOTONIC, 0, &(struct timespec){0, MAX_SPIN_NS}, NULL);
+        errno = saved_errno;
+    }
+}
+
+bool log_lock_if_safe(void) {
+    if (lock_attempts || getpid() != process_id) return false;
+    log_lock();
+    return true;
 }
 
 void log_unlock(void) {
     if (log_header) atomic_store_explicit(&log_header->written, appended, memory_order_release);
     atomic_flag_clear_explicit(&locked, memory_order_release);
+    atomic_signal_fence(memory_order_seq_cst);
+    lock_attempts--;
 }
 
 struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size) {
@@ -103,5 +120,5 @@ bool has_reader_exited(void) {
 void log_reset_after_fork(void) {
     is_recording = false;
     log_close();
-    log_unlock();
+    atomic_flag_clear(&locked);
 }

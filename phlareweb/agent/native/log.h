@@ -67,6 +67,9 @@ extern uint32_t log_generation; /* changes with each new log, whose reader knows
 /* Signal handlers use `log_try_lock`. Unlocking publishes the appended events. */
 void log_lock(void);
 bool log_try_lock(void);
+/* For hooks that any code can call. Fails where waiting could deadlock: in a signal handler that has interrupted the
+ * lock's holder, and in a fork that still has its parent's lock and log, as in other libraries' fork handlers. */
+bool log_lock_if_safe(void);
 void log_unlock(void);
 void log_reset_after_fork(void);
 

@@ -1,9 +1,10 @@
-/* Samples the allocations of Python's three allocators and of NumPy's, and notices when a sampled block is freed.
+/* Samples the allocations of Python's three allocators, NumPy's and C's, and notices when a sampled block is freed.
  *
  * A block that grows counts only the added bytes, because `text += part` reallocates the whole string for each part.
  */
 #include "memory.h"
 
+#include "interposition.h"
 #include "stacks.h"
 
 #include <dlfcn.h>
@@ -14,6 +15,7 @@
 /* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
 #define SAMPLES_PER_DOUBLING 256
 #define BUCKET_BITS 16
+#define FILTER_BITS 5 /* select one of the 32 bits of a bucket's filter */
 #define MAX_BLOCKS (1 << 20)
 /* The sizes of recent blocks of at least MIN_CACHED_SIZE bytes are cached, for when they are reallocated. */
 #define SIZE_CACHE_BITS 12
@@ -44,8 +46,10 @@ struct numpy_handler {
 
 /* The sampled blocks that are in use: a hash table with chaining. Index 0 of `blocks` means none. */
 struct table {
-    _Atomic uint32_t buckets[1 << BUCKET_BITS]; /* read without the lock, so that most frees cost one load */
-    uint32_t used, unused;                      /* the highest index so far, and the head of the free list */
+    /* A Bloom filter of each bucket's addresses. It is read without the lock, so that most frees cost one load. */
+    _Atomic uint32_t filters[1 << BUCKET_BITS];
+    uint32_t buckets[1 << BUCKET_BITS];
+    uint32_t used, unused; /* the highest index so far, and the head of the free list */
     struct { void *address; size_t size; uint32_t next; } blocks[MAX_BLOCKS];
 };
 
@@ -57,14 +61,18 @@ static struct table *table;
 static _Atomic uint64_t cached_sizes[1 << SIZE_CACHE_BITS]; /* the low bits of the address, and the size */
 static struct allocator originals[PYTHON_DOMAINS + 1];
 
-static _Atomic uint32_t *bucket_of(void *address) {
-    return &table->buckets[hash_bits((uintptr_t)address, BUCKET_BITS)];
+static size_t bucket_of(void *address) { return hash_bits((uintptr_t)address, BUCKET_BITS); }
+
+static uint32_t filter_bit(void *address) {
+    return (uint32_t)1 << hash_bits((uintptr_t)address, BUCKET_BITS + FILTER_BITS) % (1 << FILTER_BITS);
 }
 
-static bool may_be_sampled(void *address) { return atomic_load_explicit(bucket_of(address), memory_order_relaxed); }
+static inline bool may_be_sampled(void *address) {
+    uint32_t filter = atomic_load_explicit(&table->filters[bucket_of(address)], memory_order_relaxed);
+    return filter && filter & filter_bit(address);
+}
 
 static void cache_size(void *address, size_t size) {
-    if (size < MIN_CACHED_SIZE) return;
     uint64_t entry = size >> SIZE_BITS ? 0 : (uint64_t)address << SIZE_BITS | size;
     atomic_store_explicit(&cached_sizes[hash_bits((uintptr_t)address, SIZE_CACHE_BITS)], entry, memory_order_relaxed);
 }
@@ -92,16 +100,21 @@ static inline int64_t sampled_bytes(size_t size) {
 static void link_block(uint32_t index, void *address, size_t size) {
     table->blocks[index].address = address;
     table->blocks[index].size = size;
-    table->blocks[index].next = *bucket_of(address);
-    atomic_store_explicit(bucket_of(address), index, memory_order_relaxed);
+    table->blocks[index].next = table->buckets[bucket_of(address)];
+    table->buckets[bucket_of(address)] = index;
+    table->filters[bucket_of(address)] |= filter_bit(address);
 }
 
 /* Returns the block's index, or 0. Call this before the block is freed: another thread may then get its address. */
 static uint32_t unlink_block(void *address) {
-    uint32_t index = *bucket_of(address), previous = 0;
-    while (index && table->blocks[index].address != address) previous = index, index = table->blocks[index].next;
-    if (index && previous) table->blocks[previous].next = table->blocks[index].next;
-    else if (index) atomic_store_explicit(bucket_of(address), table->blocks[index].next, memory_order_relaxed);
+    uint32_t *first = &table->buckets[bucket_of(address)], *link = first;
+    while (*link && table->blocks[*link].address != address) link = &table->blocks[*link].next;
+    uint32_t index = *link, filter = 0;
+    if (!index) return 0;
+    *link = table->blocks[index].next;
+    for (uint32_t other = *first; other; other = table->blocks[other].next)
+        filter |= filter_bit(table->blocks[other].address);
+    table->filters[bucket_of(address)] = filter;
     return index;
 }
 
@@ -114,9 +127,9 @@ static void log_shrink(uint32_t index, size_t size) {
 }
 
 /* `index` is that of the block if it has been sampled before, or else 0. */
-static void log_allocation(uint32_t index, void *address, size_t size, int64_t bytes) {
+static void log_allocation(PyThreadState *state, uint32_t index, void *address, size_t size, int64_t bytes) {
     if (++samples % SAMPLES_PER_DOUBLING == 0 && distance < MAX_DISTANCE) distance = 2 * distance;
-    struct event *event = log_stack(EVENT_ALLOCATION, current_tid(), PyGILState_GetThisThreadState(), READ_SAFELY);
+    struct event *event = log_stack(EVENT_ALLOCATION, current_tid(), state, READ_SAFELY);
     if (!event) return;
     event->value = bytes;
     event->reference = index;
@@ -129,15 +142,17 @@ static void log_allocation(uint32_t index, void *address, size_t size, int64_t b
 
 static __attribute__((noinline)) void record_allocation(uint32_t index, void *address, size_t size, int64_t bytes) {
     int saved_errno = errno;
-    log_lock();
-    log_allocation(index, address, size, bytes);
-    log_unlock();
+    PyThreadState *state = PyGILState_GetThisThreadState(); /* NULL in a library's own thread */
+    if (log_lock_if_safe()) {
+        if (is_recording) log_allocation(state, index, address, size, bytes);
+        log_unlock();
+    }
     errno = saved_errno;
 }
 
 static inline void *allocated(void *address, size_t size) {
     if (!address || !is_recording) return address;
-    cache_size(address, size);
+    if (size >= MIN_CACHED_SIZE) cache_size(address, size);
     int64_t bytes = sampled_bytes(size);
     if (bytes) record_allocation(0, address, size, bytes);
     return address;
@@ -145,8 +160,7 @@ static inline void *allocated(void *address, size_t size) {
 
 static void *resize(const struct allocator *allocator, void *context, void *block, size_t size) {
     uint32_t index = 0, generation = log_generation;
-    if (may_be_sampled(block)) {
-        log_lock();
+    if (may_be_sampled(block) && log_lock_if_safe()) {
         index = unlink_block(block);
         log_unlock();
     }
@@ -167,8 +181,7 @@ static void *resize(const struct allocator *allocator, void *context, void *bloc
 }
 
 static __attribute__((noinline)) void record_free(void *address) {
-    int saved_errno = errno;
-    log_lock();
+    if (!log_lock_if_safe()) return;
     uint32_t index = unlink_block(address);
     if (index) {
         log_shrink(index, 0);
@@ -176,7 +189,6 @@ static __attribute__((noinline)) void record_free(void *address) {
         table->unused = index;
     }
     log_unlock();
-    errno = saved_errno;
 }
 
 static inline void forget(void *address) {
@@ -249,6 +261,88 @@ bool hook_numpy_allocator(PyObject *api_capsule) {
     originals[3] = handler->allocator;
     handler->allocator = HOOKED(3);
     return true;
+}
+
+/* The C allocator: libc's, or a preloaded one. Its hooks run in any thread, with or without the GIL or a thread state,
+ * and also after the interpreter's finalization. */
+static struct {
+    void *(*malloc)(size_t size);
+    void *(*calloc)(size_t count, size_t size);
+    void *(*realloc)(void *block, size_t size);
+    void (*free)(void *block);
+    int (*posix_memalign)(void **block, size_t alignment, size_t size);
+    void *(*aligned_alloc)(size_t alignment, size_t size);
+    void *(*memalign)(size_t alignment, size_t size);
+    void *(*valloc)(size_t size);
+} c_allocator;
+/* Set once every library calls the hooks. A block whose `free` is not seen would look like a leak. */
+static atomic_bool samples_c_allocator;
+
+/* Discards what is known about an earlier block at the address of a new one. That block may have been freed unseen: by
+ * jemalloc's `sdallocx`, or through a pointer to `free` that was copied before the hooks were installed. */
+static inline void *reused(void *address) {
+    forget(address);
+    if (cached_size(address)) cache_size(address, 0);
+    return address;
+}
+
+#define C_ALLOCATE(call, size)             \
+    if (!samples_c_allocator) return call; \
+    OUTERMOST(call, allocated(reused(call), size))
+
+static void *c_malloc(size_t size) { C_ALLOCATE(c_allocator.malloc(size), size); }
+
+static void *c_calloc(size_t count, size_t size) { C_ALLOCATE(c_allocator.calloc(count, size), count * size); }
+
+static void *c_valloc(size_t size) { C_ALLOCATE(c_allocator.valloc(size), size); }
+
+static void *c_memalign(size_t alignment, size_t size) { C_ALLOCATE(c_allocator.memalign(alignment, size), size); }
+
+static void *c_aligned_alloc(size_t alignment, size_t size) {
+    C_ALLOCATE(c_allocator.aligned_alloc(alignment, size), size);
+}
+
+static int c_posix_memalign(void **block, size_t alignment, size_t size) {
+    if (!samples_c_allocator || is_in_allocator) return c_allocator.posix_memalign(block, alignment, size);
+    is_in_allocator = true;
+    int error = c_allocator.posix_memalign(block, alignment, size);
+    if (!error) allocated(reused(*block), size);
+    is_in_allocator = false;
+    return error;
+}
+
+static void *call_c_realloc(void *Py_UNUSED(context), void *block, size_t size) {
+    void *result = c_allocator.realloc(block, size);
+    return reused(result); /* `reallocate` has unlinked `block`, and has read its size */
+}
+
+static void *c_realloc(void *block, size_t size) {
+    static const struct allocator allocator = {.realloc = call_c_realloc};
+    if (!samples_c_allocator) return c_allocator.realloc(block, size);
+    OUTERMOST(c_allocator.realloc(block, size), reallocate(&allocator, NULL, block, size));
+}
+
+static void c_free(void *block) {
+    forget(block);
+    c_allocator.free(block);
+}
+
+#define INTERPOSER(name) {#name, (void *)c_##name, (void **)&c_allocator.name}
+
+bool hook_c_allocator(void) {
+    static const struct interposer interposers[] = {
+        INTERPOSER(malloc), INTERPOSER(calloc), INTERPOSER(realloc), INTERPOSER(free), INTERPOSER(posix_memalign),
+        INTERPOSER(aligned_alloc), INTERPOSER(memalign), INTERPOSER(valloc), {NULL, NULL, NULL},
+    };
+    static bool has_tried;
+    static int error = EINVAL;
+    if (table && !has_tried) {
+        has_tried = true;
+        samples_c_allocator = interpose(interposers);
+        error = errno;
+    }
+    errno = error;
+    return samples_c_allocator;
 }
 
 void memory_reset(void) {

@@ -4,6 +4,7 @@
 
 bool hook_python_allocators(void);
 bool hook_numpy_allocator(PyObject *api_capsule);
+bool hook_c_allocator(void); /* after `hook_python_allocators`; sets `errno` on failure */
 /* The following need the lock. */
 void memory_reset(void);
 void renew_allocation_budget(void);

@@ -330,6 +330,8 @@ FUNCTION(observe_queries) {
 
 FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
 
+FUNCTION(hook_c_allocator) { return none_or_os_error(hook_c_allocator()); }
+
 FUNCTION(hook_numpy) {
     bool is_hooked = hook_numpy_allocator(arguments);
     PyErr_Clear();
@@ -388,6 +390,7 @@ static PyMethodDef methods[] = {
     METHOD(hook_locks, METH_VARARGS),
     METHOD(observe_queries, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),
+    METHOD(hook_c_allocator, METH_NOARGS),
     METHOD(hook_numpy, METH_O),
     METHOD(on_collection, METH_VARARGS),
     METHOD(on_raise, METH_FASTCALL),

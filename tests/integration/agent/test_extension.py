@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Callable
 
 import psutil
@@ -19,7 +17,7 @@ from tests.integration.agent.programs import linked_stacks, nested_loops, planne
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.integration.agent.test_interpreters import interpreter
 from tests.integration.agent.test_stack_links import assert_linked
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]
 
@@ -28,21 +26,6 @@ WAIT_SECONDS, TEXT_BYTES, CALLS = 2.5, 9_000_000, 1000
 STRESS_SEED, STRESS_STEPS = (os.environ.get("PHLARE_STRESS") or "1 300").split()
 
 Profile = Callable[..., str]
-
-
-@pytest.fixture(scope="module")
-def sanitized(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Build a copy of the package, and return the command prefix that makes a profiled program use it."""
-    root = tmp_path_factory.mktemp("sanitized")
-    agent = shutil.copytree(ROOT / "phlareweb", root / "phlareweb") / "agent"
-    flags = (
-        "-shared -fPIC -fvisibility=hidden -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover"
-    )
-    sources = [f"-I{sysconfig.get_path('include')}", *agent.glob("native/*.c")]
-    subprocess.run(["gcc", *flags.split(), *sources, "-o", agent / "_native.abi3.so"], check=True)
-    runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
-    variables = [f"LD_PRELOAD={runtime}", "ASAN_OPTIONS=detect_leaks=0", "PYTHONMALLOC=malloc"]
-    return ["env", *variables, f"PYTHONPATH={agent / 'injected'}:{root}"]
 
 
 @pytest.fixture
@@ -61,7 +44,7 @@ def profile(receiver: ProfileReceiver, sanitized: list[str]) -> Profile:
 def test_counts_are_exact_despite_forks_thread_churn_generated_code_and_exits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
-    settings = {"PHLARE_AGENT_MEMORY": "1", "PHLARE_AGENT_SAMPLE_RATE": "1000", "PHLARE_AGENT_STALL_MS": "10"}
+    settings = {"PHLARE_AGENT_NATIVE_MEMORY": "1", "PHLARE_AGENT_SAMPLE_RATE": "1000", "PHLARE_AGENT_STALL_MS": "10"}
 
     calls, queries = json.loads(profile("stress.py", STRESS_SEED, STRESS_STEPS, python=python, **settings))
 
