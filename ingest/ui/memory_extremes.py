@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from typing import Any, Final
 
-from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_peak
+from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_mapped_memory, read_peak
 from ingest.insights.process_state.reader import upload_at
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
@@ -28,9 +29,10 @@ def peak_panel(scope: ServiceScope) -> dict[str, Any]:
     if not (kind and peak):
         return {}
     snapshot = upload_at(scope.now, peak.process, peak.time_ms)
-    lines = [] if kind == RESIDENT else call_sites(reader.profile(snapshot, kind)).most_common(_MAX_LINES)
+    mapped = read_mapped_memory(reader, snapshot) if kind == HEAP_PEAK else Counter()
+    lines = [] if kind == RESIDENT else (call_sites(reader.profile(snapshot, kind)) + mapped).most_common(_MAX_LINES)
     return {
-        "size": shown_bytes(peak.size),
+        "size": shown_bytes(peak.size + mapped.total()),
         "at": as_datetime(peak.time_ms),
         "process": process_title(peak.process),
         "is_between_uploads": kind == HEAP_PEAK,

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.process_state.reader import ProcessStateReader
+from ingest.insights.process_state.reader import ProcessStateReader, only
+from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE
+from ingest.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
+from ingest.profiles.processes import process_label_names
 from ingest.profiles.sample_filter import ExemplarKind
+from ingest.profiles.stacks.call_sites import CallSite, call_sites
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_DAY
+
+#: Bounds the size of a result that has one total per upload.
+_PEAK_WINDOW_MS: Final = MS_PER_DAY
+_MAPPED_FRAMES: Final = ("[mapped files]", "[shared memory]")
 
 
 class MemoryPeak(NamedTuple):
-    """The largest single profile of a gauge."""
+    """The largest upload of a gauge by one process."""
 
     size: int
     time_ms: int
@@ -45,8 +54,32 @@ class CgroupMemory:
 
 def read_peak(reader: ProcessStateReader, sel: Selection, kind: ProfileType) -> MemoryPeak | None:
     """Return the maximum of a gauge over the range and over the processes, or None if it has no profile."""
+    sel = reader.bounded(replace(sel, profile_type=kind))
+    sample_labels = reader.value(reader.querier.label_values(sel, LABEL_SAMPLE_LABELS))
+    if not sample_labels:
+        return _largest_row(reader, sel)
+    # An upload is stored as one row per route or thread, possibly on different ingesters, so the rows are added here.
+    names = process_label_names(reader.value(reader.querier.label_names(sel)), sample_labels)
+    peaks = []
+    for start_ms in range(sel.start_ms, sel.end_ms + 1, _PEAK_WINDOW_MS):
+        window = replace(sel, start_ms=start_ms, end_ms=min(sel.end_ms, start_ms + _PEAK_WINDOW_MS - 1))
+        first_ms, [uploads] = reader.totals(window, (kind,), names, by_leaf=False)
+        if len(uploads.total):
+            largest = uploads.total.argmax()
+            process = only(uploads.groups[uploads.group[largest]], frozenset(names))
+            peaks.append(MemoryPeak(int(uploads.total[largest]), first_ms + int(uploads.step[largest]), process))
+    return max(peaks, key=lambda peak: peak.size, default=None)
+
+
+def read_mapped_memory(reader: ProcessStateReader, upload: Selection) -> Counter[CallSite]:
+    """Return the resident files and shared memory in an upload of the Python profiler. Its heap includes neither."""
+    parts = call_sites(reader.profile(upload, RESIDENT))
+    return Counter({part: size for part, size in parts.items() if part.function in _MAPPED_FRAMES})
+
+
+def _largest_row(reader: ProcessStateReader, sel: Selection) -> MemoryPeak | None:
     # A point covers the step that ends at it, and its exemplar is its largest profile.
-    point = replace(sel, profile_type=kind, adds_up=True, start_ms=sel.end_ms)
+    point = replace(sel, adds_up=True, start_ms=sel.end_ms)
     step_ms = sel.end_ms - sel.start_ms + 1
     lines = reader.value(reader.querier.select_series(point, step_ms, (), None, False, ExemplarKind.INDIVIDUAL))
     largest = next((exemplar for line in lines for exemplar in line.exemplars or () if exemplar), None)

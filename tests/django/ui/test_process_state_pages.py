@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,7 +17,7 @@ import pytest
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.profiles.call_types import PROFILER_COST
-from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS, WORKER_BUSY, WORKER_CAPACITY
+from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
@@ -134,6 +135,25 @@ def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path)
         document = site.api("deaths")
         assert site.tool("process_deaths") == list(death_lines(document))
     assert [(entry["id"] == older, entry["running_calls"]) for entry in document["deaths"]] == [(False, 1), (True, 3)]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_peak_is_the_largest_whole_upload_of_one_process(tmp_path: Path, seed: int) -> None:
+    rng, mapped_mib, uploads = random.Random(seed), 9, []
+    senders = [process(number).serve(-300, 0, []) for number in range(3)]
+    for number, sender in enumerate(senders):
+        for at in range(-270, 0, 30):
+            parts = rng.sample([(), REPORT, (("thread", "pool"),), (*REPORT, ("thread", "main"))], rng.randint(1, 4))
+            sizes_mib = [rng.uniform(1, 200) for _ in parts]
+            for labels, size_mib in zip(parts, sizes_mib, strict=True):
+                sender.send(HEAP_PEAK, at, at_line(5, "load"), size_mib * MIB, labels)
+            sender.send(RESIDENT, at, (added("[mapped files]"),), mapped_mib * MIB)
+            uploads.append((sum(sizes_mib), number))
+    with site_with(tmp_path, *senders) as site:
+        peak = section(site.page("/service", service="shop", tab="memory"), "peak")
+    heap_mib, number = max(uploads)
+    assert peak.startswith(f"Peak of one process: {heap_mib + mapped_mib:.0f} MiB web-1, process {number} ")
+    assert f"load views.py:5 {heap_mib:.0f} MiB [mapped files] 9" in peak
 
 
 def test_any_run_can_be_the_baseline_of_a_run(tmp_path: Path) -> None:
