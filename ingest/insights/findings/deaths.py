@@ -12,10 +12,11 @@ import msgspec
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
+from ingest.insights.findings.memory import advise_memory_option
 from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import DEATH_HOURS, LATE_DEATH_MINUTES
 from ingest.insights.process_state.deaths import Death, read_deaths, read_last_growth, read_last_memory, read_last_stack
-from ingest.insights.process_state.reader import ProcessStateReader, of_service
+from ingest.insights.process_state.reader import ProcessStateReader, of_service, upload_at
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY, TIMED_OUT
@@ -73,9 +74,12 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
     elif line:
         sentences.append(f"It was last in {line}{f', serving {death.handler.title}' if death.handler else ''}.")
     origin = msgspec.structs.replace(read_death_cause(reader, sel, death, stack), ending="")  # ``change`` has it
+    advice = ""
     if origin.memory_bytes:
         line, sizes = origin.brief_ending, " to ".join(quantity(size, "bytes") for size in origin.memory_bytes)
         sentences.append(f"Its memory had grown from {sizes}.")
+        if origin.site is None:
+            advice = advise_memory_option(reader.querier, upload_at(sel, death.process, death.time_ms))
     if origin.is_memory:
         for site, size in read_last_memory(reader, sel, death).lines[:1]:
             holder = f"{site.function} ({site.position})"
@@ -91,6 +95,7 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
         title=f"{len(deaths)} processes died in {period}" if earlier else "A process died",
         change=cause if all(other.cause == death.cause for other in deaths) else f"the last: {cause}",
         cause=line,
+        advice=advice,
         condition=Condition(kind=SymptomKind.DYING, cause=origin, last_ms=death.time_ms),
         text=" ".join(sentences),
         path=service_page(death.service, deaths[-1].time_ms - MS_PER_HOUR // 2, tab="deaths"),

@@ -19,13 +19,16 @@ from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.shapes import F64
 from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.insights.releases.analysis.memory import responsible_function
+from ingest.insights.releases.packages import read_profilers
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_matchers, process_name
+from ingest.profiles.stacks.call_sites import call_sites
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.observations import INSTANCE_LABELS
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection, whole
 from ingest.text.units import counted, quantity
@@ -46,6 +49,19 @@ def check_memory(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None
     """Return a finding about the first type of a service's memory that leaks, if any does."""
     check = MemoryCheck(scope.sources.querier, scope.tenant, scope.sent.cpu, scope.now_ms, scope.service)
     return last.followed_by(islice(filter(None, map(check.finding, scope.sent.memory)), 1))
+
+
+def advise_memory_option(querier: Querier, process: Selection) -> str:
+    """Return a sentence on the option that would give a line to the growth of a process.
+
+    It is empty if the process has all options already, or does not use the Python profiler.
+    """
+    profilers = " ".join(read_profilers(querier, QueryLog(), process))
+    if not profilers or "native_memory" in profilers:
+        return ""
+    if "memory" in profilers:
+        return "C libraries may hold this memory. To find the line, start the service with phlare run --native-memory."
+    return "To find the line, start the service with phlare run --memory, or --native-memory to include C libraries."
 
 
 @dataclass(frozen=True)
@@ -104,8 +120,8 @@ class MemoryCheck:
         cores = self._cores.get(tuple(pair for pair in process if pair[0] in _LOAD_LABELS))
         return None if cores is None else np.interp(times_ms, cores.times_ms, cores.values)
 
-    def _allocating(self, memory: ProfileType, leak: Leak) -> str:
-        """Return the function that allocated most of the added memory, or an empty string if none did."""
+    def _ends_of_growth(self, memory: ProfileType, leak: Leak) -> list[Selection]:
+        """Select the leaking process at the start and at the end of its growth."""
         growth, matchers = leak.growth, process_matchers([leak.labels])
         # Each range includes the step of the quoted point, and extends into the growth.
         length_ms = (growth.end_ms - growth.start_ms) // 8
@@ -115,19 +131,35 @@ class MemoryCheck:
             (growth.end_ms - length_ms, growth.end_ms),
         ):
             step_ms = _FINE_STEP_MS if first_ms > self._fine_start_ms else _COARSE_STEP_MS
-            selection = Selection((self.tenant,), matchers, memory, first_ms - step_ms, last_ms)
-            sides.append(whole(self.querier.merge_by_name(selection, None)))
+            sides.append(Selection((self.tenant,), matchers, memory, first_ms - step_ms, last_ms))
+        return sides
+
+    def _allocating_function(self, ends: Sequence[Selection]) -> str:
+        """Return the function that allocated most of the added memory, or an empty string if none did."""
+        sides = [whole(self.querier.merge_by_name(selection, None)) for selection in ends]
         before, after = (int(side.node_self.sum()) for side in sides)
         return responsible_function(sides[0], before, sides[1], after) if after > before else ""
 
+    def _allocating_line(self, ends: Sequence[Selection]) -> str:
+        """Like :meth:`_allocating_function`, for a line of the application, with the libraries that it calls."""
+        before, after = (call_sites(whole(self.querier.merge_by_location(selection))) for selection in ends)
+        added = after.total() - before.total()
+        for site, size in (after - before).most_common(1):
+            if site.line and site.file and 0 < added < 2 * size:
+                return f"{site.name} ({site.position})"
+        return ""
+
     def _finding(self, memory: ProfileType, processes: Sequence[StepSeries], leaks: Sequence[Leak]) -> Finding:
-        leak, service, function = leaks[0], self.service, self._allocating(memory, leaks[0])
+        leak, service = leaks[0], self.service
+        ends = self._ends_of_growth(memory, leak)
+        function = self._allocating_function(ends)
+        cause = self._allocating_line(ends) or function
         name = process_name(
             leak.running.labels, (one.labels for one in processes if one.last_ms >= leak.running.first_ms)
         )
         text = _describe(leak, f"{name} ({service})" if name else service)
-        if function:
-            text += f" {function} allocates most of the added memory."
+        if cause:
+            text += f" {cause} allocates most of the added memory."
         if len(leaks) > 1:
             text += f" {len(leaks) - 1} more of the service's processes {'grows' if len(leaks) == 2 else 'grow'} too."
         runs = [*reversed(leak.earlier), leak.running]
@@ -141,7 +173,8 @@ class MemoryCheck:
             service=service,
             title=f"Memory of {name}" if name else "Memory",
             change=brief_sizes(leak.growth.before, leak.growth.after),
-            cause=function,
+            cause=cause,
+            advice="" if cause else advise_memory_option(self.querier, ends[-1]),
             text=text,
             path=explore(selection, function=function),
             more=(Link("All processes", service_page(service, since_ms, tab="memory")),),

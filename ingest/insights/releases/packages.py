@@ -7,7 +7,7 @@ from functools import cache, cached_property
 from typing import Final
 
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison
-from ingest.insights.releases.analysis.profilers import Profilers
+from ingest.insights.releases.analysis.profilers import Profilers, describe_profilers
 from ingest.insights.releases.analysis.summary import further_causes
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of, upgrades_between
 from ingest.profiles.call_types import PACKAGES
@@ -44,6 +44,11 @@ class Packages:
     def profilers(self) -> Profilers:
         """The profilers of both sides."""
         return Profilers.of(self._side(0), self._side(1))
+
+
+def read_profilers(querier: Querier, log: QueryLog, sel: Selection) -> frozenset[str]:
+    """Return the version and options of each Python profiler in a selection. Other profilers are not listed."""
+    return describe_profilers(_read_packages(querier, log, sel))
 
 
 def read_upgrades(querier: Querier, log: QueryLog, left: Selection, right: Selection) -> tuple[Upgrade, ...]:

@@ -85,7 +85,8 @@ def test_the_leak_of_the_storefront_is_named(minute: int) -> None:
 
     assert finding is not None
     assert re.fullmatch(
-        r"Memory of storefront only grows: from .* MiB to \d{3} MiB in \d\d minutes\. handleHome allocates most .*",
+        r"Memory of storefront only grows: from .* MiB to \d{3} MiB in \d\d minutes\. "
+        r"handleHome \(app\.js:\d+\) allocates most .*",
         finding.text,
     )
 

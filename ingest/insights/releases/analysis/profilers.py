@@ -20,6 +20,14 @@ _UNLISTED: Final = frozenset({"0.10"})
 _REASON: Final = "the CPU time changed, but no more than another version or option of the profiler can cause"
 
 
+def describe_profilers(packages: StackProfile) -> frozenset[str]:
+    """Return the descriptions of the profilers in a profile of the type ``PACKAGES``."""
+    listed = frames_by_package(packages)
+    if not listed:
+        return frozenset()
+    return frozenset(frame.function for frame in listed[PROFILER]) or _UNLISTED
+
+
 class Profilers(NamedTuple):
     """The descriptions of the profilers of each side."""
 
@@ -29,11 +37,7 @@ class Profilers(NamedTuple):
     @classmethod
     def of(cls, *packages: StackProfile) -> Profilers:
         """Read the profiles of the type ``PACKAGES`` of both sides."""
-        sides = (
-            frozenset(frame.function for frame in listed[PROFILER]) or _UNLISTED if listed else frozenset[str]()
-            for listed in map(frames_by_package, packages)
-        )
-        return cls(*sides)
+        return cls(*map(describe_profilers, packages))
 
     @property
     def differ(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from urllib.parse import parse_qs, urlsplit
 
@@ -10,8 +11,10 @@ import pytest
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.memory import MemoryCheck
+from ingest.profiles.call_types import PACKAGES
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_HOUR
+from phlareweb.agent.config import AgentConfig
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, MIB, simulate
 from tests.support.findings.tenant import CPU, HEAP, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -55,6 +58,28 @@ def test_one_pod_of_six_that_leaks_8_mib_per_minute_is_named_within_the_hour() -
     assert found.text.startswith("Memory of web-5 (shop) only grows: from 1")
     assert found.text.endswith(" minutes. remember allocates most of the added memory.")
     assert (link["query"], link["fn"]) == (['{pod="web-5", service_name="shop"}'], ["remember"])
+
+
+@pytest.mark.parametrize(
+    ("config", "options"),
+    [
+        (AgentConfig(), ["--memory", "--native-memory"]),
+        (AgentConfig(memory=True), ["--native-memory"]),
+        (AgentConfig(memory=True, native_memory=True), []),
+        (None, []),  # another profiler
+    ],
+)
+def test_growth_without_a_line_names_the_options_that_are_missing(
+    config: AgentConfig | None, options: list[str]
+) -> None:
+    tenant = Tenant()
+    for ago in range(120, 0, -1):
+        tenant.add(HEAP, ago, {"[resident memory without a stack]": (160 + 8 * max(56 - ago, 0)) * MIB}, process="2")
+        if config and ago % 10 == 0:
+            tenant.add(PACKAGES, ago, {f"[profiler] {config.description}": 1}, process="0")
+    found = MemoryCheck(tenant.querier(), TENANT, (), NOW_MS, "shop").finding(HEAP)
+    assert found is not None
+    assert (found.cause, re.findall(r"--[\w-]+", found.advice)) == ("", options)
 
 
 def test_a_short_lookback_limit_leaves_the_recent_profiles_to_check() -> None:
