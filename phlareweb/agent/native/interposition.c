@@ -125,7 +125,7 @@ static bool redirect_relocations(const elf_object *object, const struct interpos
         uintptr_t address = object->dlpi_addr + relocation->r_offset;
         if (!interposer || address % sizeof address != 0 || !segment_at(object, address)) continue;
         uintptr_t original = (uintptr_t)*interposer->original;
-        if (read_word(address) != original) continue;
+        if (*(_Atomic uintptr_t *)address != original) continue;
         if (!replace_word(object, address, original, (uintptr_t)interposer->hook)) return false;
     }
     return true;
