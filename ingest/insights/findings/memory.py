@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import islice
 from typing import Final
@@ -41,6 +41,9 @@ _COARSE_STEP_MS: Final = 10 * MS_PER_MINUTE
 #: CPU profiles have no session ID, so the load of a process is that of its instance.
 _LOAD_LABELS: Final = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
 _CHART_POINTS: Final = 96
+_NEW_SERVICE_MS: Final = 2 * MS_PER_HOUR
+#: More than the newest point of a live service lags, which is a fine step and an upload interval.
+_BACKFILL_LAG_MS: Final = 3 * MS_PER_MINUTE
 
 _Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
 
@@ -48,7 +51,24 @@ _Read = Callable[[Selection, int], QueryResult[tuple[StepSeries, ...]]]
 def check_memory(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
     """Return a finding about the first type of a service's memory that leaks, if any does."""
     check = MemoryCheck(scope.sources.querier, scope.tenant, scope.sent.cpu, scope.now_ms, scope.service)
-    return last.followed_by(islice(filter(None, map(check.finding, scope.sent.memory)), 1))
+    result = last.followed_by(islice(filter(None, map(check.finding, scope.sent.memory)), 1))
+    # The pause after a check can be many minutes, so it begins only once the history is complete.
+    return CheckResult(result.findings, is_urgent=_is_backfilling(scope, check))
+
+
+def _is_backfilling(scope: CheckScope, check: MemoryCheck) -> bool:
+    """Return whether a new service is still sending older profiles, as the demo does.
+
+    A wrong clock looks the same, but only until the service is no longer new.
+    """
+    processes = [process for of_type in check.processes.values() for process in of_type]
+    if not processes:
+        return False
+    is_new = min(process.first_ms for process in processes) > scope.now_ms - _NEW_SERVICE_MS
+    is_behind = max(process.last_ms for process in processes) < scope.now_ms - _BACKFILL_LAG_MS
+    if not (is_new and is_behind):
+        return False
+    return scope.sources.last_pushes_ms().get(scope.service, 0) > scope.now_ms - MS_PER_MINUTE
 
 
 def advise_memory_option(querier: Querier, process: Selection) -> str:
@@ -73,10 +93,11 @@ class MemoryCheck:
     cpu_types: Sequence[ProfileType]
     now_ms: int
     service: str
+    processes: dict[ProfileType, list[StepSeries]] = field(default_factory=dict)  #: what :meth:`finding` has read
 
     def finding(self, memory: ProfileType) -> Finding | None:
         """Return a finding about the process with the worst leak, or None if no process leaks."""
-        processes = list(self._read(memory, self.querier.process_series).values())
+        processes = self.processes[memory] = list(self._read(memory, self.querier.process_series).values())
         found = find_leaks(processes, self._load, self.now_ms) if processes else ()
         leaks = sorted(found, key=lambda leak: (-len(leak.earlier), -leak.growth.added))
         return self._finding(memory, processes, leaks) if leaks else None

@@ -10,11 +10,13 @@ import pytest
 
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
-from ingest.insights.findings.memory import MemoryCheck
+from ingest.insights.findings.memory import MemoryCheck, check_memory
+from ingest.insights.findings.scope import CheckResult, CheckScope, ServiceInventory
 from ingest.profiles.call_types import PACKAGES
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_HOUR
 from phlareweb.agent.config import AgentConfig
+from tests.support.findings.checks import sources_of
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, MIB, simulate
 from tests.support.findings.tenant import CPU, HEAP, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -80,6 +82,25 @@ def test_growth_without_a_line_names_the_options_that_are_missing(
     found = MemoryCheck(tenant.querier(), TENANT, (), NOW_MS, "shop").finding(HEAP)
     assert found is not None
     assert (found.cause, re.findall(r"--[\w-]+", found.advice)) == ("", options)
+
+
+@pytest.mark.parametrize(
+    ("minutes_ago", "pushed_seconds_ago", "is_repeated"),
+    [
+        pytest.param(range(58, 30, -1), 2, True, id="half of a history"),
+        pytest.param(range(58, 0, -1), 2, False, id="live"),
+        pytest.param(range(58, 30, -1), 1800, False, id="stopped"),
+        pytest.param(range(170, 30, -1), 2, False, id="slow clock"),
+    ],
+)
+def test_the_check_does_not_pause_while_a_history_arrives(
+    minutes_ago: range, pushed_seconds_ago: int, is_repeated: bool
+) -> None:
+    tenant = Tenant()
+    add(tenant, minutes_ago, lambda _: 0)
+    sources = sources_of(tenant.querier(), last_pushes_ms=lambda: {"shop": NOW_MS - 1000 * pushed_seconds_ago})
+    scope = CheckScope(sources, NOW_MS, "shop", ServiceInventory({HEAP.id}))
+    assert check_memory(scope, CheckResult()).is_urgent == is_repeated
 
 
 def test_a_short_lookback_limit_leaves_the_recent_profiles_to_check() -> None:
