@@ -8,11 +8,14 @@ from typing import Final
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.calls.rows import UNKNOWN
 from ingest.insights.calls.summary import CallSummary
-from ingest.text.units import quantity
+from ingest.text.units import counted, quantity
+from ingest.time_units import MS_PER_MINUTE
 
 #: The smallest number of cores that is displayed.
 _MIN_CORES: Final = 0.001
 _MINUS: Final = "\N{MINUS SIGN}"
+#: The number of minutes from which a unit is used, its length in minutes, and its name.
+_AGE_UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 
 def shown_cores(cores: float | None) -> str:
@@ -91,3 +94,10 @@ def call_figures(summary: CallSummary) -> dict[str, str]:
 
 def _quantity(value: float | None, unit: str) -> str:
     return UNKNOWN if value is None else quantity(round(value), unit).replace("-", _MINUS) if round(value) else "0"
+
+
+def shown_age(age_ms: int) -> str:
+    """Format an age in whole minutes, hours or days."""
+    minutes = max(1, age_ms // MS_PER_MINUTE)
+    size, noun = next((size, noun) for least, size, noun in _AGE_UNITS if minutes >= least)
+    return counted(minutes // size, noun)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Any, Final
+from typing import Any
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -18,10 +18,10 @@ from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.kinds import FINDING_LABELS, FindingKind
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
-from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_MINUTE, NS_PER_SECOND
+from ingest.text.units import quantity
+from ingest.time_units import NS_PER_SECOND
 from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime, shown_cores, shown_duration, shown_number, shown_share
+from ingest.ui.figures import as_datetime, shown_age, shown_cores, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import fleet_page
 from ingest.ui.incidents import incident_cards
 from ingest.ui.services import service_table
@@ -29,8 +29,6 @@ from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
 from ingest.wiring.findings import dismiss, get_findings, take_back
 from ingest.wiring.incidents import notifies_no_one
-
-_UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 
 @require_safe
@@ -79,7 +77,7 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
         "unknown": found.unknown,
         "has_profiles": found.has_profiles,
         "metrics_address": with_tenant(reverse("graph"), tenant) if found.has_only_metrics else "",
-        "judged": _age(now_ms - found.judged_ms) if found.judged_ms else "",
+        "judged": shown_age(now_ms - found.judged_ms) if found.judged_ms else "",
         "person": person.name,
         "may_for_all": is_admin,
         "own_address": with_tenant(reverse("put-aside"), tenant),
@@ -136,15 +134,9 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
         "address": address(one.path),
         "more": [(link.text, address(link.path)) for link in one.more],
         "since": since if one.since_ms else None,
-        "age": _age(now_ms - one.since_ms),
+        "age": shown_age(now_ms - one.since_ms),
         "chart": None if one.chart is None else _drawn(one.chart),
     }
-
-
-def _age(age_ms: int) -> str:
-    minutes = max(1, age_ms // MS_PER_MINUTE)
-    size, noun = next((size, noun) for least, size, noun in _UNITS if minutes >= least)
-    return counted(minutes // size, noun)
 
 
 def _drawn(chart: Sparkline) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from ingest.insights.service_stats.services import ServiceSummary, read_services
 from ingest.profiles.call_types import CALLS
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime, call_figures, shown_bytes, shown_cores, shown_rate
+from ingest.ui.figures import as_datetime, call_figures, shown_age, shown_bytes, shown_cores, shown_rate
 from ingest.ui.fleet import FleetPage
 
 #: The top of a sparkline of failures is at least this share, so that one failure in a thousand looks small.
@@ -28,7 +28,7 @@ _ORDERS: Final[dict[str, Callable[[ServiceSummary, Pulse], float | None]]] = {
     "p95": lambda _, pulse: pulse.calls.p95_ns,
     "failed": lambda _, pulse: pulse.calls.mean_or_none(Measure.FAILURES),
     "cores": lambda service, pulse: None if service.has_stopped else pulse.cores,
-    "memory": lambda service, _: service.memory,
+    "memory": lambda _, pulse: pulse.memory,
 }
 
 
@@ -51,6 +51,8 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> dict[str, Any]:
         "rows": rows,
         "young": [row for row, service in zip(rows, services, strict=True) if _is_young(service)],
         "has_calls": any(CALLS in service.types.every for service in services),
+        "has_stale_rows": any(pulse.last_upload_ms for pulse in pulses.values()),
+        "has_wall_time": any(row["wall_threads"] for row in rows),
         "recent_minutes": RECENT_MINUTES if is_live else None,
         "order": order,
         "size": sparklines.VIEW_BOX,
@@ -60,14 +62,14 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> dict[str, Any]:
 
 def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None = None) -> dict[str, Any]:
     """Format the figures that the home page and the service page share. By default, they cover the whole range."""
-    pulse = pulse or Pulse(service.summary(release), service.calls_per_second, service.cores)
+    pulse = pulse or Pulse.of_range(service, release)
     rollback = service.current.rollback
     return {
         **call_figures(pulse.calls),
         "is_failing": bool(pulse.calls.total(Measure.FAILURES)),
         "rate": shown_rate(pulse.calls_per_second),
         "cores": shown_cores(pulse.cores),
-        "memory": shown_bytes(service.memory),
+        "memory": shown_bytes(pulse.memory),
         "is_heap": service.types.heap is not None and service.types.memory == service.types.heap,
         "last_seen": as_datetime(service.end_ms) if service.has_stopped else None,
         "withdrawn": rollback.withdrawn if rollback else "",
@@ -79,13 +81,15 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
     text = f"{service.name} {service.current.value}"
     return {
         **service_figures(service, service.current.value, pulse),
+        **_staleness(page, pulse),
+        "wall_threads": "" if pulse.wall_threads is None else shown_cores(pulse.wall_threads),
         "name": service.name,
         "release": service.current.value,
         "text": text,
         "is_hidden": page.hides(text),
         "address": page.onward("/service", service=service.name),
         "release_address": page.onward("/service", service=service.name, tab="releases"),
-        "memory_address": page.onward("/service", service=service.name, tab="memory") if service.memory else "",
+        "memory_address": page.onward("/service", service=service.name, tab="memory") if pulse.memory else "",
         "trends": {
             "calls": _sparkline(trends.calls),
             "duration": _sparkline(trends.mean_duration),
@@ -93,6 +97,13 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
             "cpu": _sparkline(trends.cpu),
         },
     }
+
+
+def _staleness(page: FleetPage, pulse: Pulse) -> dict[str, Any]:
+    if pulse.last_upload_ms is None:
+        return {}
+    age_ms = page.selection.end_ms - pulse.last_upload_ms
+    return {"last_seen": as_datetime(pulse.last_upload_ms), "age": shown_age(age_ms)}
 
 
 def _is_young(service: ServiceSummary) -> bool:

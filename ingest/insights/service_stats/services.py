@@ -136,6 +136,16 @@ class ServiceSummary:
         """The CPU usage of all releases together. None without CPU time, or if the service ran only briefly."""
         return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
 
+    @property
+    def has_only_wall_time(self) -> bool:
+        """Whether the profiler measures wall time instead of CPU time, as Node's does by default."""
+        return (self.main_type.sample_type, self.main_type.sample_unit) == ("wall", "nanoseconds")
+
+    @property
+    def wall_threads(self) -> float | None:
+        """Like :attr:`cores`, for a service that has only wall time: the mean number of sampled threads."""
+        return self._per_ms(self.activity.total / NS_PER_MS) if self.has_only_wall_time else None
+
     def _per_ms(self, total: float) -> float | None:
         return total / self.run_ms if self.run_ms >= MIN_PERIOD_MS else None
 
@@ -143,7 +153,7 @@ class ServiceSummary:
 def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
     """Return the services that have profiles in a selection, sorted by name, without their calls."""
     types = read_types(reader, sel)
-    memory = cache(lambda: dict(_read_memory(reader, sel, types)))
+    memory = cache(lambda: dict(read_service_memory(reader, sel, types)))
     services: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
         typed = replace(sel, profile_type=kind)
@@ -220,6 +230,9 @@ def read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
     return {name: ServiceTypes(frozenset(kinds)) for name, kinds in types.items()}
 
 
-def _read_memory(reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]) -> Iterator[tuple[str, float]]:
+def read_service_memory(
+    reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]
+) -> Iterator[tuple[str, float]]:
+    """Yield the name and the bytes of each service whose memory at the end of the range is known."""
     for kind, names in _by_type({name: [own.memory] for name, own in types.items() if own.memory}).items():
         yield from read_memory(reader, replace(sel, profile_type=kind), names).items()
