@@ -11,6 +11,8 @@
 
 /* The mean distance between two samples, in bytes. Larger blocks are all recorded, with their exact size. */
 #define MIN_DISTANCE ((int64_t)256 << 10)
+/* The C allocator about doubles the bytes that a web application allocates, and the samples are most of the cost. */
+#define MIN_DISTANCE_WITH_C (2 * MIN_DISTANCE)
 #define MAX_DISTANCE ((int64_t)1 << 40)
 /* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
 #define SAMPLES_PER_DOUBLING 256
@@ -57,6 +59,8 @@ static THREAD_LOCAL bool is_in_allocator;
 static THREAD_LOCAL struct { int64_t remaining, distance; } countdown;
 static _Atomic int64_t distance = MIN_DISTANCE;
 static int samples;
+/* Set once every library calls the C hooks. A block whose `free` is not seen would look like a leak. */
+static atomic_bool samples_c_allocator;
 static struct table *table;
 static _Atomic uint64_t cached_sizes[1 << SIZE_CACHE_BITS]; /* the low bits of the address, and the size */
 static struct allocator originals[PYTHON_DOMAINS + 1];
@@ -275,8 +279,6 @@ static struct {
     void *(*memalign)(size_t alignment, size_t size);
     void *(*valloc)(size_t size);
 } c_allocator;
-/* Set once every library calls the hooks. A block whose `free` is not seen would look like a leak. */
-static atomic_bool samples_c_allocator;
 
 /* Discards what is known about an earlier block at the address of a new one. That block may have been freed unseen: by
  * jemalloc's `sdallocx`, or through a pointer to `free` that was copied before the hooks were installed. */
@@ -352,7 +354,7 @@ void memory_reset(void) {
 
 void renew_allocation_budget(void) {
     samples = 0;
-    distance = MIN_DISTANCE;
+    distance = samples_c_allocator ? MIN_DISTANCE_WITH_C : MIN_DISTANCE;
 }
 
 static struct {

@@ -85,7 +85,7 @@ def test_each_block_counts_once_until_it_is_freed(receiver: ProfileReceiver, pla
 
     for use in (*WAYS, "python", "failure", NO_PYTHON_FRAME[0]):
         assert held[use] == pytest.approx(LARGE, abs=NOISE), use
-    assert held["small"] == pytest.approx(LARGE, rel=0.35)  # about 60 samples
+    assert held["small"] == pytest.approx(LARGE, rel=0.35)  # 30 to 60 evenly spaced samples
     is_preloaded = setup in ("loaded first", "jemalloc")
     assert held["constructor"] == pytest.approx(0 if is_preloaded else LARGE, abs=NOISE)
     assert {use: size for use, size in held.items() if use.startswith("freed") and size > NOISE} == {}
