@@ -41,6 +41,8 @@ DESTINATION_OUTCOMES: Final = ProfileType("destination_outcomes", "attempts", "c
 TASKS_SENT: Final = ProfileType("tasks_sent", "sent", "count", "", "")
 #: The part of the sent tasks that was not due yet.
 TASKS_DELAYED: Final = ProfileType("tasks_sent", "delayed", "count", "", "")
+#: When delayed tasks become due, and which tasks a worker has discarded.
+TASK_EVENTS: Final = ProfileType("task_events", "events", "count", "", "")
 #: The calls whose time in a queue is known, and that time.
 QUEUED_CALLS: Final = ProfileType("call_queue", "queued", "count", "", "")
 QUEUE_TIME: Final = ProfileType("call_queue", "wait", "nanoseconds", "", "")
@@ -73,6 +75,7 @@ MAIN_COUNTS: Final = (
     CALL_OUTCOMES,
     DESTINATION_OUTCOMES,
     TASKS_SENT,
+    TASK_EVENTS,
     QUEUE_TIME,
     BACKLOG_WALL,
     CPU_SURPLUS,

@@ -10,7 +10,7 @@ from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import bucket_frame
 from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 
-SQL, OUTGOING, QUEUE, INCOMING, TASK_SENT, _NOTHING = range(6)
+SQL, OUTGOING, QUEUE, INCOMING, TASK_SENT, _NOTHING, TASK_EVENT = range(7)
 #: The kind, the statement or destination, the number that it counts as, and how many of those failed or, of
 #: tasks, are delayed.
 Tally: TypeAlias = tuple[int, str | None, int, int]
@@ -40,6 +40,8 @@ def operation_samples(
         return schemas.CALL_HOSTS, {((str(name), "", 0),): [count * len(durations_ns)]}
     if kind == TASK_SENT:
         return schemas.TASKS_SENT, {((str(name), "", 0),): [count * len(durations_ns), errors * len(durations_ns)]}
+    if kind == TASK_EVENT:
+        return schemas.TASK_EVENTS, {((str(name), "", 0),): [count * len(durations_ns)]}
     if kind == _NOTHING:
         return schemas.DESTINATION_OUTCOMES, {}
     if kind == QUEUE:

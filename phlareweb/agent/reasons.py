@@ -50,6 +50,7 @@ _REDIS_CLASSES = {
     "AuthenticationError": "Redis NOAUTH",
     "BusyLoadingError": "Redis LOADING",
     "ClusterDownError": "Redis CLUSTERDOWN",
+    "MasterNotFoundError": "Redis NOMASTER",
     "NoPermissionError": "Redis NOPERM",
     "OutOfMemoryError": "Redis OOM",
     "ReadOnlyError": "Redis READONLY",

@@ -70,6 +70,8 @@ CALL_OUTCOMES = ProfileSchema("call_outcomes", (("outcomes", _COUNT),))
 DESTINATION_OUTCOMES = ProfileSchema("destination_outcomes", (("attempts", _COUNT),))
 #: The only frame is ``TASK to QUEUE``. The second value is the part that is not due yet.
 TASKS_SENT = ProfileSchema("tasks_sent", (("sent", _COUNT), ("delayed", _COUNT)))
+#: The only frame is ``TASK to QUEUE: EVENT``. A sender has ``due in N min``, and a worker ``revoked`` or ``unknown``.
+TASK_EVENTS = ProfileSchema("task_events", (("events", _COUNT),))
 # The sampled schemas with two sample types have the amount first and the count second.
 CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
 WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))

@@ -19,10 +19,10 @@ const TITLES = new Map(Object.entries({
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
   'outgoing:requests': 'Outgoing calls (count)', 'outgoing:duration': 'Outgoing calls (duration)', 'outgoing:errors': 'Failed outgoing calls',
   'process_deaths:deaths': 'Process deaths',
-  'call_outcomes:outcomes': 'Calls by status', 'destination_outcomes:attempts': 'Attempts by server and status', 'tasks_sent:sent': 'Sent tasks', 'tasks_sent:delayed': 'Sent tasks (delayed)',
+  'call_outcomes:outcomes': 'Calls by status', 'destination_outcomes:attempts': 'Attempts by server and status', 'task_events:events': 'Delayed and discarded tasks', 'tasks_sent:sent': 'Sent tasks', 'tasks_sent:delayed': 'Sent tasks (delayed)',
 }));
 /** Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums mean nothing. */
-const INTERNAL = /^(calls|call_(?!failures)\w+|destination_outcomes|tasks_sent|sampling_surplus|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
+const INTERNAL = /^(calls|call_(?!failures)\w+|destination_outcomes|task_events|tasks_sent|sampling_surplus|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
 
 /** The plain name of a profile type, or its name, sample type and unit if it is not a well-known one. */
 export function typeTitle(id) {

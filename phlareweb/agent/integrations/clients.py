@@ -28,6 +28,8 @@ from phlareweb.agent.wrapping import wrap
 _DEFAULT_PORTS = {b"http": 80, b"https": 443, b"ws": 80, b"wss": 443}
 #: The subjects of clients whose methods call each other on different objects.
 _AIOHTTP, _REDIS = "aiohttp", "redis"
+#: The address of a Redis Cluster as a whole.
+_CLUSTER = "[cluster]"
 
 
 def _name_of_connection(connection: Any) -> str:
@@ -150,37 +152,69 @@ def _hook_aiohttp(profiler: ProcessProfiler, destinations: Destinations, aiohttp
 
 
 def _redis_address(client: Any) -> str:
-    """Return the address that a client was configured with. That of a cluster is its first node's."""
-    fields = getattr(client, "__dict__", {})  # a subclass may turn unknown attributes into commands
-    if type(options := getattr(fields.get("connection_pool"), "connection_kwargs", None)) is dict:
-        port = options.get("port", 6379)
-        return host_name(options.get("host"), int(port) if type(port) is str and port.isdecimal() else port)
-    for node in tuple(getattr(fields.get("nodes_manager"), "startup_nodes", {}).values()):
-        return host_name(node.host, node.port)
-    return UNNAMED_HOST
+    """Return the address that a client was configured with, or the name under which Sentinel knows its server."""
+    pool = getattr(client, "__dict__", {}).get("connection_pool")  # a subclass may turn attributes into commands
+    if type(options := getattr(pool, "connection_kwargs", None)) is not dict:
+        return UNNAMED_HOST
+    fields = getattr(pool, "__dict__", {})
+    if "sentinel_manager" in fields:
+        role = "master" if fields.get("is_master") else "replica"
+        return f"{host_name(fields.get('service_name'), None)} (Sentinel {role})"
+    port = options.get("port", 6379)
+    return host_name(options.get("host"), int(port) if type(port) is str and port.isdecimal() else port)
+
+
+def _cluster_address(nodes: list[str], status: str) -> str:
+    """Return the node that a command's status is about. Healthy nodes, too, report that the cluster is down."""
+    return nodes[0] if len(set(nodes)) == 1 and status != "Redis CLUSTERDOWN" else _CLUSTER
 
 
 def _hook_redis(
     is_async: bool, is_cluster: bool, profiler: ProcessProfiler, destinations: Destinations, module: Any
 ) -> None:
     def classify_command(timing: Timing, _reply: Any, error: BaseException | None) -> Outcome:
-        client, name = timing.detail
-        timing.outcome = outcome_at("redis", _redis_address(client), status_of_error(error))
+        client, name, *nodes = timing.detail
+        status = status_of_error(error)
+        address = _cluster_address(nodes, status) if is_cluster else _redis_address(client)
+        timing.outcome = outcome_at("redis", address, status)
         return destinations.call(redis_name(name, error is not None), error is not None)
 
     def classify_pipeline(timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
         if replies == []:  # an empty pipeline does not connect
             return False
-        timing.outcome = outcome_at("redis", _redis_address(timing.detail), status_of_error(error))
+        address = _CLUSTER if is_cluster else _redis_address(timing.detail)
+        timing.outcome = outcome_at("redis", address, status_of_error(error))
         return destinations.call("redis PIPELINE", error is not None)
 
     def command(client: Any, name: Any) -> Timing | None:
         return timed(profiler, _REDIS, classify_command, (client, name))
 
+    def current_command() -> Timing | None:
+        timing = current_timing.get()
+        return timing if timing and timing.classify is classify_command and timing.subject is not None else None
+
+    def note_target(_cluster: Any, target_node: Any) -> None:
+        """A command has one target per retry, and some commands go to several nodes."""
+        if timing := current_command():
+            timing.detail = (*timing.detail, host_name(target_node.host, target_node.port))
+
+    def note_redirect(node: Any, name: Any = None) -> None:
+        """Replace the last target by the node that gets the command. The client also sends commands of its own."""
+        if timing := current_command():
+            client, own_name, *nodes = timing.detail
+            if name is None or name is own_name:
+                timing.detail = (client, own_name, *nodes[:-1], host_name(node.host, node.port))
+
     client, pipeline = (module.RedisCluster, module.ClusterPipeline) if is_cluster else (module.Redis, module.Pipeline)
     wrap(client, "execute_command", around=command, is_async=is_async)
     wrap(pipeline, "execute", around=lambda self: timed(profiler, _REDIS, classify_pipeline, self), is_async=is_async)
-    if not is_cluster:
+    if is_cluster:
+        wrap(client, "_execute_command", before=note_target)
+        if is_async:
+            wrap(module.ClusterNode, "execute_command", before=note_redirect)
+        else:
+            wrap(client, "get_redis_connection", before=lambda _cluster, node: note_redirect(node))
+    else:
         wrap(pipeline, "immediate_execute_command", around=command, is_async=is_async)  # between WATCH and MULTI
 
 

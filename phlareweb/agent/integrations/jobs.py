@@ -16,13 +16,16 @@ from phlareweb.agent.integrations.destinations import host_name, outcome_at, sta
 from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
-from phlareweb.agent.queries import ONLY_OUTCOME, TASK_SENT
+from phlareweb.agent.queries import ONLY_OUTCOME, TASK_EVENT, TASK_SENT
 from phlareweb.agent.redaction import PLACEHOLDER, without_secrets
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: Names of queues and routing keys may contain ids, which must not use up the label sets of tasks.
 MAX_QUEUES = 100
 MAX_SENT_NAMES = 1000
+MAX_TASK_EVENTS = 2000
+#: The server compares only the last two hours, which must also have some tasks that ran in time.
+_MAX_DELAY_MINUTES = 60
 #: With RabbitMQ's quorum queues, Celery puts the 28 bits of a delay before the routing key, at each retry.
 _DELAY_PREFIX = r"\A(?:(?:[01]\.){28})+"
 #: The header of a Celery message, or the option of a Dramatiq message, with the Unix time from which it waits.
@@ -30,17 +33,26 @@ _QUEUED_AT = "phlare_queued_at"
 
 _queues = BoundedNames(MAX_QUEUES, "queues")
 _sent_names = BoundedNames(MAX_SENT_NAMES, "pairs of a task and the queue that it is sent to")
+_task_events = BoundedNames(MAX_TASK_EVENTS, "kinds of delayed and discarded tasks")
 
 
 def _task_labels(task: object, queue: object) -> LabelPairs:
     return ("task", str(task)), ("queue", _queues[without_secrets(str(queue))])
 
 
+def _sent_name(task: object, queue: object) -> str:
+    """Return ``TASK to QUEUE``, with the names that the task's worker will report."""
+    return _sent_names[" to ".join(value for _, value in _task_labels(task, queue))]
+
+
 def _count_sent(profiler: ProcessProfiler, task: object, queue: object, is_delayed: bool = False) -> None:
-    """Count a task under the names that its worker will report."""
-    name = " to ".join(value for _, value in _task_labels(task, queue))
     if profiler.config.outgoing:
-        profiler.count_query(now_ns(), (TASK_SENT, _sent_names[name], 1, int(is_delayed)))
+        profiler.count_query(now_ns(), (TASK_SENT, _sent_name(task, queue), 1, int(is_delayed)))
+
+
+def _count_event(profiler: ProcessProfiler, task: object, queue: object, event: str) -> None:
+    if profiler.config.outgoing:
+        profiler.count_query(now_ns(), (TASK_EVENT, _task_events[f"{_sent_name(task, queue)}: {event}"], 1, 0))
 
 
 def job_labels(function: Any) -> LabelPairs:
@@ -80,9 +92,20 @@ def _celery_due_time(request: Any) -> float | None:
         return None
     if not request.eta:
         return sent_at
+    eta = _parse_eta(request.eta)
+    return None if eta is None else max(sent_at, eta)
+
+
+def _parse_eta(eta: object) -> float | None:
     with suppress_own(ValueError):
-        return max(sent_at, _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(request.eta))))
+        return _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(eta)))
     return None
+
+
+def _celery_queue(received: Any) -> str:
+    """Return the routing key of a request or a message."""
+    delivery = getattr(received, "delivery_info", None) or {}
+    return re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
 
 
 def _configured_routing_keys(application: Any) -> set[str]:
@@ -98,8 +121,7 @@ class _CeleryJob(Job):
 
     def __init__(self, profiler: ProcessProfiler, task: Any) -> None:
         self._task, self._request = task, getattr(task, "request", None)
-        delivery = getattr(self._request, "delivery_info", None) or {}
-        queue = re.sub(_DELAY_PREFIX, "", str(delivery.get("routing_key") or ""))
+        queue = _celery_queue(self._request)
         if queue and not profiler.config.free_text and queue not in _configured_routing_keys(task.app):
             queue = PLACEHOLDER
         super().__init__(profiler, _task_labels(getattr(task, "name", ""), queue), _celery_due_time(self._request))
@@ -123,8 +145,22 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
     def on_published(
         sender: Any = None, headers: Any = None, body: Any = None, routing_key: Any = None, **_keywords: Any
     ) -> None:
-        is_delayed = any(type(fields) is dict and fields.get("eta") for fields in (headers, body))  # protocols 2 and 1
-        _count_sent(profiler, sender, re.sub(_DELAY_PREFIX, "", str(routing_key or "")), is_delayed)
+        queue = re.sub(_DELAY_PREFIX, "", str(routing_key or ""))
+        # Protocol 2 has it in the headers, and protocol 1 in the body.
+        eta = next((fields["eta"] for fields in (headers, body) if type(fields) is dict and fields.get("eta")), None)
+        _count_sent(profiler, sender, queue, is_delayed=eta is not None)
+        if eta is not None and (due_at := _parse_eta(eta)) is not None:
+            minutes = max(0, round((due_at - unix_seconds()) / 60))
+            if minutes <= _MAX_DELAY_MINUTES:
+                _count_event(profiler, sender, queue, f"due in {minutes} min")
+
+    def on_revoked(sender: Any = None, request: Any = None, terminated: Any = None, **_keywords: Any) -> None:
+        if not terminated:  # otherwise it has run; a task that has expired is revoked too
+            _count_event(profiler, getattr(sender, "name", ""), _celery_queue(request), "revoked")
+
+    def on_unknown(name: Any = None, message: Any = None, **_keywords: Any) -> None:
+        if type(name) is str:
+            _count_event(profiler, name, _celery_queue(message), "unknown")
 
     def on_worker_start(**_keywords: Any) -> None:
         profiler.ensure_started()
@@ -168,6 +204,8 @@ def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
         "worker_process_init": on_worker_start,
         "task_prerun": on_task_start,
         "task_failure": on_failure,
+        "task_revoked": on_revoked,
+        "task_unknown": on_unknown,
         "task_retry": on_retry,
         "task_postrun": on_task_end,
     }

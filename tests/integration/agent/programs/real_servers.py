@@ -1,0 +1,93 @@
+"""Uses real servers: ``real_servers.py FUNCTION ARGUMENTS``. Each case is one call."""
+
+import asyncio
+import inspect
+import os
+import signal
+import sys
+import threading
+from contextlib import suppress
+
+from phlareweb import agent
+
+
+async def result_of(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+async def run_case(name, function, *arguments, **keywords):
+    with suppress(Exception), agent.call(name):
+        await result_of(function(*arguments, **keywords))
+
+
+async def mysql(port, closed_port):
+    import aiomysql
+    import mysql.connector
+    import MySQLdb
+    import pymysql
+
+    drivers = {
+        "aiomysql": aiomysql.connect,
+        "connector": mysql.connector.connect,
+        "pure connector": lambda **options: mysql.connector.connect(use_pure=True, **options),
+        "mysqlclient": MySQLdb.connect,
+        "pymysql": pymysql.connect,
+    }
+    for name, connect in drivers.items():
+        options = {"host": "127.0.0.1", "user": "root", "db": "shop", "autocommit": True}
+        connection = await result_of(connect(port=int(port), **options))
+        cursor = await result_of(connection.cursor())
+        await run_case(f"{name} succeeds", cursor.execute, "INSERT INTO orders (item, price) VALUES (1, 2)")
+        await run_case(f"{name} lacks a column", cursor.execute, "INSERT INTO orders (item) VALUES (1)")
+        await run_case(f"{name} is refused", connect, port=int(closed_port), **options)
+        connection.close()
+
+
+async def cluster(doomed_port, doomed_pid):
+    """The key "b" is on the node that dies, and "a" on the other."""
+    import redis
+    import redis.asyncio
+
+    clients = {
+        name: module.RedisCluster("127.0.0.1", int(doomed_port), retry=module.retry.Retry(redis.backoff.NoBackoff(), 1))
+        for name, module in (("sync", redis), ("async", redis.asyncio))
+    }
+    for name, client in clients.items():
+        await run_case(f"{name} before", client.get, "b")
+    os.kill(int(doomed_pid), signal.SIGKILL)
+    for name, client in clients.items():
+        await run_case(f"{name} dead", client.get, "b")
+        await run_case(f"{name} healthy", client.get, "a")
+        await run_case(f"{name} pipeline", client.pipeline().get("a").execute)
+
+
+async def sentinel(port):
+    import redis
+    import redis.asyncio
+
+    for name, module in (("sync", redis), ("async", redis.asyncio)):
+        for master in ("carts", "lost"):
+            await run_case(f"{name} {master}", module.Sentinel([("127.0.0.1", int(port))]).master_for(master).get, "a")
+
+
+async def celery(url):
+    from celery import Celery
+    from celery.contrib.testing.worker import start_worker
+
+    app, has_run = Celery(broker=url), threading.Event()
+
+    @app.task(name="mail")
+    def mail():
+        has_run.set()
+
+    mail.apply_async(countdown=320, queue="later")
+    mail.apply_async(countdown=86_400, queue="later")
+    mail.apply_async(expires=0.001)
+    app.send_task("invoice")
+    mail.apply_async()
+    with start_worker(app, perform_ping_check=False, queues=["celery"]):
+        assert has_run.wait(120)
+
+
+if __name__ == "__main__":
+    asyncio.run(globals()[sys.argv[1]](*sys.argv[2:]))
