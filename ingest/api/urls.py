@@ -27,6 +27,7 @@ from ingest.api.rest import (
 from ingest.api.rest.alert_groups import AlertGroupsView
 from ingest.api.rest.binaries import BinariesView
 from ingest.api.rest.calls import CallsView, DenominatorView
+from ingest.api.rest.checks import ServiceChecksView
 from ingest.api.rest.compare import CompareView
 from ingest.api.rest.costs import CostsView
 from ingest.api.rest.endpoints import EndpointsView, LinesView
@@ -154,6 +155,7 @@ urlpatterns = [
     path("api/v1/functions", FunctionsView.as_view(), name="functions"),
     path("api/v1/running", RunningView.as_view()),
     path("api/v1/deaths", DeathsView.as_view()),
+    path("api/v1/checks", ServiceChecksView.as_view()),
     path("api/v1/outcomes", OutcomesView.as_view()),
     path("api/v1/runs", RunsView.as_view()),
     path("api/v1/calls", CallsView.as_view(), name="calls"),

@@ -45,6 +45,7 @@ for command in (
     query.diff,
     compare,
     services.findings,
+    services.checks,
     services.endpoints,
     services.lines,
     process_state.running,

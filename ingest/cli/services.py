@@ -1,4 +1,4 @@
-"""``phlare findings``, ``phlare endpoints`` and ``phlare lines``: what the home, service and endpoint pages show."""
+"""``phlare findings``, ``checks``, ``endpoints`` and ``lines``: what the home, service and endpoint pages show."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
+from ingest.text.check_lines import check_lines
 from ingest.text.service_lines import endpoint_lines, finding_lines, history_lines, line_table_lines
 
 
@@ -46,6 +47,19 @@ def findings(context: Context, service: str, start: str, until: str) -> None:
         return
     document = context.server().get("/api/v1/attention", [])
     _print(context, document, finding_lines(document, service))
+
+
+@click.command()
+@click.argument("service")
+@server_options
+def checks(context: Context, service: str) -> None:
+    """Show why a service caused no message.
+
+    Lists the changes of the last 24 hours that were seen but not reported, each with its reason, and when each check
+    last ran.
+    """
+    document = context.server().get("/api/v1/checks", [("service", service)])
+    _print(context, document, check_lines(document))
 
 
 @click.command()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -35,6 +36,7 @@ _PREDICATES: Final = {
     "EAI_NODATA": "cannot be resolved",
     "EAI_NONAME": "cannot be resolved",
     "TLS CERT_HAS_EXPIRED": "has an expired certificate",
+    "Redis NOMASTER": "has no master",
     UNKNOWN_ERROR: "returns errors",
     NO_RESPONSE: "does not respond",
 }
@@ -60,6 +62,8 @@ _MEANINGS: Final = {
     "MySQL 1040": "too many connections",
     "MySQL 1045": "access denied",
     "MySQL 1114": "table is full",
+    "MySQL 1205": "lock wait timeout",
+    "MySQL 1364": "a column has no value and no default",
     "Redis MISCONF": "cannot save to disk",
     "Redis OOM": "out of memory",
     "SQLSTATE 22003": "number out of range",
@@ -75,11 +79,29 @@ _MEANINGS: Final = {
     "SQLSTATE 57P01": "shut down",
     "SQLSTATE 57P03": "starting or stopping",
 }
-#: The caller's own trouble, and that of one statement. Other callers of the same server are not affected.
-_NOT_OF_SERVER: Final = re.compile(
-    r"(EMFILE|ENFILE|ENOMEM|ENOBUFS|EADDRNOTAVAIL)$|SQLSTATE (?!08|25006|28|3D|53|54000|57P|58|XX)"
-    r"|MySQL (1054|1064|1146|1205|1317|3024)$"
+#: The caller has run out of something. Other callers of the same server are not affected.
+_OF_CALLER: Final = ("EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EADDRNOTAVAIL")
+#: A database has thousands of codes, and most are about one statement. Only these are about the server.
+_SERVER_SQLSTATES: Final = ("08", "25006", "28", "3D", "53", "54000", "57P", "58", "XX")
+_SERVER_MYSQL_CODES: Final = frozenset(
+    (
+        *(1021, 1030, 1037, 1041, 1114, 1135),  # no disk space, memory or thread
+        *(1040, 1203, 1226, 1461),  # too many connections or prepared statements
+        *(1044, 1045, 1049, 1129, 1130, 1698, 1820, 1862, 3118),  # access denied, or no such database
+        *(1047, 1053, 1290, 1836),  # not ready, shutting down or read-only
+        *(1042, 1043, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 4031),  # it has aborted the connection
+        *(2002, 2003, 2005, 2006, 2012, 2013, 2026, 2055),  # the client cannot connect, or has lost the connection
+    )
 )
+#: One slow statement or endpoint causes these too. MySQL's clients report a read timeout as a lost connection.
+_AMBIGUOUS: Final = ("cancelled", "ETIMEDOUT", "gRPC DEADLINE_EXCEEDED", "MySQL 2013", UNKNOWN_ERROR)
+#: A caller shows that a server works if it should have had this many errors, and had this many times fewer.
+_MIN_EXPECTED_ERRORS: Final = 8
+_FEWER_ERRORS_FACTOR: Final = 10
+#: The events of ``TASK_EVENTS`` with which a worker discards a task.
+TASK_REVOKED: Final = "revoked"
+TASK_UNKNOWN: Final = "unknown"
+_DUE_EVENT: Final = re.compile(r"due in ([0-9]{1,4}) min")
 
 
 class StatusClass(StrEnum):
@@ -171,11 +193,47 @@ def parse_sent_task(frame: str) -> tuple[str, str]:
     return queue, task
 
 
+def parse_task_event(frame: str) -> tuple[tuple[str, str], str]:
+    """Return the queue with the task, and the event, in a frame of ``TASK_EVENTS``."""
+    sent, _, event = frame.rpartition(": ")
+    return parse_sent_task(sent), event
+
+
+def delay_minutes(event: str) -> int | None:
+    """Return after how many minutes a task becomes due, or None for another event."""
+    match = _DUE_EVENT.fullmatch(event)
+    return int(match[1]) if match else None
+
+
 def blames_server(status: str) -> bool:
     """Return whether an attempt's status points to its server, rather than to the caller or its statement."""
     if class_of(status) is StatusClass.REJECTED:
         return status in ("HTTP 401", "HTTP 403", "HTTP 408", "HTTP 429", "gRPC RESOURCE_EXHAUSTED")
-    return class_of(status) is StatusClass.FAILED and not _NOT_OF_SERVER.match(status)
+    protocol, _, code = status.partition(" ")
+    if protocol == "SQLSTATE":
+        return code.startswith(_SERVER_SQLSTATES)
+    if protocol == "MySQL":
+        return code.isdecimal() and int(code) in _SERVER_MYSQL_CODES
+    return class_of(status) is StatusClass.FAILED and status not in _OF_CALLER
+
+
+def is_ambiguous(status: str) -> bool:
+    """Return whether a status points to its server only if other callers get it too."""
+    return status in _AMBIGUOUS
+
+
+def serves_other_callers(callers: Iterable[Mapping[str, float]], error_share: float) -> bool:
+    """Return whether a server works for a route or task, while ``error_share`` of another's attempts fail.
+
+    ``callers`` has the attempts of each one by status, in the same period.
+    """
+    for statuses in callers:
+        errors = sum(count for status, count in statuses.items() if blames_server(status))
+        attempts = sum(statuses.values())
+        expected_errors = error_share * attempts
+        if expected_errors >= _MIN_EXPECTED_ERRORS and _FEWER_ERRORS_FACTOR * errors < expected_errors:
+            return True
+    return False
 
 
 def explained(reason: str) -> str:

@@ -13,7 +13,7 @@ from ingest.profiles.stacks.columns import Labels
 #: The profiler numbers the processes of a service on one host. A replacement gets the number of its predecessor.
 LABEL_PROCESS: Final = "process"
 #: Labels that name the pod or host of a process, the most readable first.
-_HOST_LABELS: Final = (
+HOST_LABELS: Final = (
     "pod", "k8s_pod_name", "kubernetes_pod_name", "instance", "hostname", "host", "host_name", "service_instance_id",
     "container_id",
 )  # fmt: skip
@@ -25,13 +25,13 @@ def process_label_names(names: Iterable[str], sample_labels: Iterable[str]) -> t
 
     ``sample_labels`` contains the values of the label ``__sample_labels__``.
     """
-    of_samples = {name for value in sample_labels for name in sample_label_names(value)} - {*_HOST_LABELS}
+    of_samples = {name for value in sample_labels for name in sample_label_names(value)} - {*HOST_LABELS}
     return tuple(name for name in names if name == LABEL_SESSION_ID or not (name in of_samples or name[:2] == "__"))
 
 
 def host_of(labels: Labels) -> str:
     """Return the name of the process's pod or host, or an empty string if the labels contain no such name."""
-    return next((value for name in _HOST_LABELS if (value := label_value(labels, name))), "")
+    return next((value for name in HOST_LABELS if (value := label_value(labels, name))), "")
 
 
 def process_name(labels: Labels, others: Iterable[Labels]) -> str:

@@ -113,7 +113,7 @@ def incident_cards(
 def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     subject, unused = next(headline(incident)).text, dict(findings)
     for symptom in incident.described:
-        kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.traits.label
+        kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.label
         row = {
             "kind": kind,
             "badge": kind,

@@ -25,6 +25,7 @@ from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
 from ingest.ui.charts import shown_time
+from ingest.ui.checks import checks_tab
 from ingest.ui.dependencies import dependencies_tab
 from ingest.ui.endpoint_table import endpoint_table, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
@@ -69,6 +70,7 @@ def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
         "dependencies": partial(dependencies_tab, request),
         "memory": _memory,
         "deaths": deaths_tab,
+        "checks": checks_tab,
     }
     tabs = tab_names(page, scope.service.name, types)
     tab = page.given.get("tab", "")

@@ -41,6 +41,7 @@ def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
         "dependencies": not _DEPENDENCY_TYPES.isdisjoint(types.every) or service in page.destination_links.values(),
         "memory": types.memory is not None,
         "deaths": DEATHS in types.every,
+        "checks": len(page.tenants) == 1,
     }
     return [name for name in has_data if has_data[name]]
 

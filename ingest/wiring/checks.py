@@ -5,17 +5,19 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, lru_cache, partial
 from typing import Final
 
 import structlog
 from django.conf import settings
 
 from ingest.adapters.alerting import destination_records, finding_records, incident_records
+from ingest.adapters.alerting.check_metrics import observe_check
 from ingest.adapters.read_path.priority import BackgroundReads, in_background
 from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import RetryLaterError
+from ingest.inbox.types import METRICS_PUSH, PushStatus
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.alerts import alert_subject, charted_quantity
 from ingest.insights.findings.call_series import HourlySeriesCache
@@ -27,6 +29,7 @@ from ingest.operations.job_lane import JobLane
 from ingest.operations.periodic import BackgroundRunner
 from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.profiles.reasons import Reason
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import UnavailableError
@@ -115,6 +118,7 @@ def _run_checks(lane: Lane, jobs: JobLane, last_pushes_ms: dict[str, int]) -> No
 
 def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:
     """``pauses`` limits how long the whole round yields to users' queries."""
+    started = time.monotonic()
     with _retried_later(tenant=tenant):
         if run.check.lane is Lane.TICK:
             changes = run.run(_sources(tenant), time.monotonic)
@@ -124,6 +128,7 @@ def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:
             pauses.paused_seconds += reads.paused_seconds
         if changes:
             finding_records.save(tenant, run.state, changes)
+        observe_check(run.check.name, time.monotonic() - started, filter(None, changes.values()))
 
 
 @contextmanager
@@ -151,6 +156,7 @@ def _sources(tenant: str) -> CheckSources:
         alert_charts=lambda: dict(_charts_of_alerts(tenant)),
         last_pushes_ms=partial(_last_pushes_ms, tenant),
         links=partial(destination_records.links, tenant),
+        loses_uploads=cache(partial(_loses_uploads, tenant)),
         may_be_delayed=partial(_may_be_delayed, tenant),
     )
 
@@ -160,8 +166,24 @@ def _last_pushes_ms(tenant: str) -> dict[str, int]:
 
 
 def _may_be_delayed(tenant: str, service: str) -> bool:
-    has_pushed = _last_pushes_ms(tenant).get(service, 0) > _now_ms() - _PUSH_INTERVAL_MS
-    return has_pushed or check_once().pushes is not Coverage.ALL
+    return _last_pushes_ms(tenant).get(service, 0) > _now_ms() - _PUSH_INTERVAL_MS
+
+
+def _loses_uploads(tenant: str) -> bool:
+    """An overloaded server fails some pushes while its health is good, so the inbox counts too."""
+    since_ms = _now_ms() - _PUSH_INTERVAL_MS
+    for row in get_inbox().rows(tenant):
+        push = row.document
+        is_lost = push["verdict"] == PushStatus.FAILED or push["reason"] == Reason.RATE_LIMITED
+        if is_lost and push["at_ms"] > since_ms and push["profile"] != METRICS_PUSH:
+            return True
+    return not _stores_all_pushes(time.monotonic() // settings.INGEST.tick_seconds)
+
+
+@lru_cache(maxsize=1)
+def _stores_all_pushes(_tick: float) -> bool:
+    """The checks of all tenants share one probe per tick."""
+    return check_once().pushes is Coverage.ALL
 
 
 def _interval_ms() -> int:

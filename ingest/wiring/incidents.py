@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import structlog
 from django.conf import settings
@@ -20,6 +20,8 @@ from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications
 from ingest.alerting.rules.silences import Silence, silence_of
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.suppression import SUPPRESSED_RETENTION_MS
+from ingest.insights.incidents.check_status import check_status
 from ingest.insights.incidents.incident import Incident, worst_first
 from ingest.insights.incidents.symptoms import symptoms_of
 from ingest.insights.incidents.watch import update_incidents
@@ -157,6 +159,14 @@ def get_silences(tenant: str, incidents: Sequence[Incident]) -> Mapping[str, Sil
     with suppress(UnavailableError):
         active = silences.stored(tenant) if ongoing else ()
     return {incident.id: silence for incident in ongoing if (silence := silence_of(incident.labels, active))}
+
+
+def get_check_status(tenant: str, service: str) -> dict[str, Any]:
+    """Return a service's checks, and what they have not reported in the last day. Raises UnavailableError."""
+    now_ms = _now_ms()
+    recent = get_history(tenant, now_ms - SUPPRESSED_RETENTION_MS, now_ms).incidents
+    status = check_status(service, finding_records.read_state(tenant), recent, get_silences(tenant, recent), now_ms)
+    return {**status, "lacks_receiver": notifies_no_one(tenant)}
 
 
 def get_links(tenants: Sequence[str]) -> Mapping[str, str]:

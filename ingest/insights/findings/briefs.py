@@ -31,6 +31,11 @@ def brief_change(change: HandlerChange) -> str:
     return f"{before}{ARROW}{_figure(measure, right.mean(measure))}{MEASURE_TABLE[measure].suffix}"
 
 
+def brief_means(measure: Measure, before: float, after: float) -> str:
+    """Return two means of a measure."""
+    return f"{_figure(measure, before)}{ARROW}{_figure(measure, after)}{MEASURE_TABLE[measure].suffix}"
+
+
 def brief_sizes(before: float, after: float) -> str:
     """Return two amounts of memory."""
     return ARROW.join(quantity(round(size), "bytes") for size in (before, after))

@@ -55,6 +55,7 @@ class Check:
     longest_pause_minutes: int = 0  #: if it is expensive, it runs less often, but at least this often
     state_type: Any = None  #: for msgspec
     follows: Check | None = None  #: a check whose state it needs
+    finds: str = ""  #: for users; empty if it only prepares data
 
 
 def _list_services(scope: CheckScope, _last: CheckResult[Inventories]) -> CheckResult[Inventories]:
@@ -84,15 +85,53 @@ def _has_calls(sent: ServiceInventory) -> bool:
 #: In the order in which they run.
 CHECKS: Final = (
     SERVICES := Check("services", Lane.MINUTE, _list_services, state_type=Inventories),
-    Check("deaths", Lane.TICK, check_deaths, _has_process_state, is_per_service=False),
-    Check("down", Lane.TICK, check_down, _has_process_state, is_per_service=False),
-    Check("saturation", Lane.TICK, check_saturation, _has_process_state, is_per_service=False),
-    Check("stuck", Lane.TICK, check_stuck_calls, _has_process_state, is_per_service=False),
-    Check("limits", Lane.MINUTE, check_memory_limit, lambda sent: sent.has(CGROUP_LIMIT), longest_pause_minutes=2),
-    Check("stalls", Lane.MINUTE, check_stalls, lambda sent: sent.has(STALLS), longest_pause_minutes=1),
-    RISES := Check("rises", Lane.MINUTE, check_rises, lambda sent: sent.has(CALL_DURATION, RUNS), state_type=Rises),
-    Check("shortfalls", Lane.MINUTE, check_shortfalls, _has_calls, is_per_service=False, state_type=ShortfallState),
-    Check("jobs", Lane.MINUTE, check_jobs, _has_calls, is_per_service=False, state_type=JobsState),
+    Check("deaths", Lane.TICK, check_deaths, _has_process_state, is_per_service=False, finds="processes that died"),
+    Check("down", Lane.TICK, check_down, _has_process_state, is_per_service=False, finds="outages and crash loops"),
+    Check(
+        "saturation",
+        Lane.TICK,
+        check_saturation,
+        _has_process_state,
+        is_per_service=False,
+        finds="workers that are all busy",
+    ),
+    Check("stuck", Lane.TICK, check_stuck_calls, _has_process_state, is_per_service=False, finds="stuck calls"),
+    Check(
+        "limits",
+        Lane.MINUTE,
+        check_memory_limit,
+        lambda sent: sent.has(CGROUP_LIMIT),
+        longest_pause_minutes=2,
+        finds="memory near its limit",
+    ),
+    Check(
+        "stalls",
+        Lane.MINUTE,
+        check_stalls,
+        lambda sent: sent.has(STALLS),
+        longest_pause_minutes=1,
+        finds="blocked event loops",
+    ),
+    RISES := Check(
+        "rises",
+        Lane.MINUTE,
+        check_rises,
+        lambda sent: sent.has(CALL_DURATION, RUNS),
+        state_type=Rises,
+        finds="slow, failing and queued calls",
+    ),
+    Check(
+        "shortfalls",
+        Lane.MINUTE,
+        check_shortfalls,
+        _has_calls,
+        is_per_service=False,
+        state_type=ShortfallState,
+        finds="missing work",
+    ),
+    Check(
+        "jobs", Lane.MINUTE, check_jobs, _has_calls, is_per_service=False, state_type=JobsState, finds="overdue jobs"
+    ),
     RELEASES := Check(
         "releases",
         Lane.BACKGROUND,
@@ -101,6 +140,7 @@ CHECKS: Final = (
         separates_staging=False,
         longest_pause_minutes=2,
         state_type=Assessments,
+        finds="slower releases",
         follows=RISES,  # a release is not blamed for a rise that began later
     ),
     Check(
@@ -110,7 +150,10 @@ CHECKS: Final = (
         lambda sent: sent.memory,
         separates_staging=False,
         longest_pause_minutes=20,
+        finds="memory leaks",
     ),
-    Check("usage", Lane.BACKGROUND, check_usage, longest_pause_minutes=20),
+    Check(
+        "usage", Lane.BACKGROUND, check_usage, longest_pause_minutes=20, finds="unusual CPU usage and silent senders"
+    ),
     CHARTS := Check("charts", Lane.BACKGROUND, _draw_alerts, state_type=dict[str, Sparkline]),
 )

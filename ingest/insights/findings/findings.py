@@ -58,6 +58,8 @@ class Condition(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     max_delay_ns: float = 0.0  #: how much longer a blocked event loop can make other calls
     note: tuple[Piece, ...] = ()  #: a sentence about the evidence, which follows the figures
     shortfall: Shortfall | None = None
+    #: Set if only the uploads of a service are known to have stopped. It is not called down before this time.
+    unconfirmed_until_ms: int = 0
 
 
 class Evidence(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -112,6 +114,11 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def is_silenced(self) -> bool:
         """Whether the finding is about alerts that are all silenced."""
         return self.level == "silenced"
+
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Whether it is about a service whose uploads have stopped, which may be this server's fault."""
+        return self.condition is not None and self.condition.unconfirmed_until_ms > 0
 
     @property
     def id(self) -> str:

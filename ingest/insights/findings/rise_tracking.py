@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 from typing import Final
@@ -20,6 +20,7 @@ from ingest.insights.findings.change_points import ChangePoint, find_rise, may_h
 from ingest.insights.findings.phases import Phase, split_phases
 from ingest.insights.findings.series import Period, StepTotals, UsualAmount, UsualLevel, UsualRate, median
 from ingest.insights.findings.severity import Severity, SlowCallCounter, suspect_rise
+from ingest.insights.findings.suppression import SuppressionRule, first_rule
 from ingest.insights.findings.thresholds import (
     BASELINE_HOURS,
     BASELINE_STEPS,
@@ -118,6 +119,7 @@ class RiseTracker:
     known: Sequence[Rise]  #: the result of the last check
     now_ms: int
     is_of_runs: bool = False
+    suppressed: list[tuple[ChangePoint, SuppressionRule]] = field(default_factory=list, init=False)  #: by ``rises``
 
     @cached_property
     def rises(self) -> list[Rise]:
@@ -222,8 +224,11 @@ class RiseTracker:
         if self._sudden is None:
             return None
         point, severity = self._sudden
+        if not severity.is_severe:
+            return None
         # A queue may be meant to fill with a daily batch. No other severe trouble is excused by being regular.
-        if not severity.is_severe or (self.measure is Measure.QUEUE_TIME and self._is_daily(point)):
+        if self.measure is Measure.QUEUE_TIME and self._is_daily(point):
+            self.suppressed.append((point, SuppressionRule.RECURRING))
             return None
         *earlier, (start_ms, end_ms) = (point.since[run].period for run in point.episodes)
         if self.now_ms - start_ms < 2 * BURST_MS:  # an older rise began mildly, or before the uploads that were read
@@ -255,10 +260,19 @@ class RiseTracker:
 
     def _mild_rise(self, steps: StepTotals, size: RiseSize, pattern: RisePattern) -> Rise | None:
         point = self._change_point(steps, size, pattern)
-        if point is None or self._is_daily(point) or (pattern.ignores_burst and self._is_warm_up(point)):
+        if point is None:
+            return None
+        if rule := first_rule(self._mild_rise_rules(point, pattern)):
+            self.suppressed.append((point, rule))
             return None
         runs = true_runs(point.scores > 0) if pattern.has_pauses else point.episodes
         return self._rise(point, tuple(point.since[run].period for run in runs))
+
+    def _mild_rise_rules(self, point: ChangePoint, pattern: RisePattern) -> Iterator[SuppressionRule]:
+        if self._is_daily(point):
+            yield SuppressionRule.RECURRING
+        if pattern.ignores_burst and self._is_warm_up(point):
+            yield SuppressionRule.WARM_UP
 
     def _rise(self, point: ChangePoint, episodes: tuple[Period, ...]) -> Rise:
         baseline, usual, since, _, scores = point

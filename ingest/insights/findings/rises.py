@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.briefs import brief_means
 from ingest.insights.findings.call_series import (
     HourlySeriesCache,
     SeriesKey,
@@ -26,6 +27,7 @@ from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.series import NO_STEPS, Period, StepTotals
+from ingest.insights.findings.suppression import SuppressedChange
 from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -64,7 +66,8 @@ def check_rises(scope: CheckScope, last: CheckResult[Rises]) -> CheckResult[Rise
         scope.now_ms,
         scope.environment,
     )
-    return CheckResult((), *check.rises(last.state or (), scope.sent.has(RUNS)))
+    result = check.rises(last.state or (), scope.sent.has(RUNS))
+    return CheckResult(state=result.rises, is_urgent=result.is_suspect, suppressed=result.suppressed)
 
 
 class RiseResult(NamedTuple):
@@ -72,6 +75,7 @@ class RiseResult(NamedTuple):
 
     rises: tuple[Rise, ...]
     is_suspect: bool  #: a severe rise seems to begin, last or end, so the next check should not wait for a minute
+    suppressed: tuple[SuppressedChange, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +111,7 @@ class RiseCheck:
             return read_all_uploads().get(key, NO_STEPS)
 
         by_series, rises, is_suspect = defaultdict(list), list[Rise](), False
+        suppressed = []
         for rise in sorted(known, key=lambda rise: rise.since_ms):
             by_series[rise.handler, rise.measure].append(rise)
         nonzero = {key for key, steps in recent.items() if steps.totals.any()}  # most handlers never fail
@@ -123,9 +128,24 @@ class RiseCheck:
             )
             rises += (_with_chart(rise, tracker) for rise in tracker.rises)
             is_suspect = is_suspect or tracker.is_urgent
+            if change := self._suppressed_change(tracker):
+                suppressed.append(change)
         rises.sort(key=lambda rise: (rise.measure is not Measure.FAILURES, -rise.excess))
         due = sorted(filter(_needs_cause, rises), key=lambda rise: rise.explained_ms)[:_MAX_EXPLAINED]
-        return RiseResult(tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises), is_suspect)
+        explained = tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises)
+        return RiseResult(explained, is_suspect, tuple(suppressed))
+
+    def _suppressed_change(self, tracker: RiseTracker) -> SuppressedChange | None:
+        if not tracker.suppressed or not all(rise.is_over for rise in tracker.rises):
+            return None
+        point, rule = tracker.suppressed[0]
+        return SuppressedChange(
+            service=self.service,
+            subject="\0".join((tracker.measure, *tracker.handler)),
+            text=f"{tracker.handler.title} {brief_means(tracker.measure, point.usual.mean, point.since.mean)}",
+            rules=(rule.name,),
+            since_ms=point.since.period[0],
+        )
 
     def _selection(self, start_ms: int) -> Selection:
         matchers = Matcher(LABEL_SERVICE_NAME, "=", self.service), *self.environment

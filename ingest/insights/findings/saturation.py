@@ -9,6 +9,7 @@ from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, Link, endpoint, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
+from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule, first_rule
 from ingest.insights.process_state.availability import OUTAGE_MS
 from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.stacks import CodeStack
@@ -24,45 +25,69 @@ from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 def check_saturation(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
     """Return a finding for each saturated pool. This takes one query unless a pool is saturated."""
-    return CheckResult(tuple(_findings(scope.reader, scope.latest(OUTAGE_MS - 1), last.by_subject)))
-
-
-def _findings(reader: ProcessStateReader, recent: Selection, known: Mapping[str, Finding]) -> Iterator[Finding]:
+    reader, recent, known = scope.reader, scope.latest(OUTAGE_MS - 1), last.by_subject
+    findings, suppressed = [], []
     for pool, steps in sorted(read_worker_time(reader, recent, OUTAGE_MS).items()):
         time, previous = WorkerTime.total(steps.values()), known.get("\0".join(pool))
         if time.utilization < (RELIEVED_UTILIZATION if previous else SATURATED_UTILIZATION):
             continue
         sel = of_service(recent, pool.service, Matcher(LABEL_WORKER_POOL, "=", pool.name))
-        if (since_ms := previous.since_ms if previous else _onset_ms(reader, sel, pool)) is None:
-            continue
-        workers = read_worker_count(reader, sel)
-        if previous or pool.is_web or workers > 1 or _has_next_tasks(reader, recent, pool, time):
-            yield _finding(reader, recent, pool, time, workers, since_ms)
+        if previous:
+            since_ms, rule = previous.since_ms, None
+        else:
+            hour = _saturated_minutes(reader, sel, pool, sel.start_ms - MS_PER_HOUR, sel.start_ms)
+            relieved_ms = max((time_ms for time_ms, is_saturated in hour.items() if not is_saturated), default=0)
+            since_ms = min((time_ms for time_ms in hour if time_ms > relieved_ms), default=sel.start_ms)
+            rule = first_rule(_rules(reader, sel, pool, time, hour, since_ms))
+        if rule is None:
+            findings.append(_finding(reader, recent, pool, time, read_worker_count(reader, sel), since_ms))
+        else:
+            text = f"all workers busy ({pool.name})"
+            suppressed.append(
+                SuppressedChange(
+                    service=pool.service, subject="\0".join(pool), text=text, rules=(rule.name,), since_ms=since_ms
+                )
+            )
+    return CheckResult(tuple(findings), suppressed=tuple(suppressed))
 
 
-def _onset_ms(reader: ProcessStateReader, sel: Selection, pool: WorkerPool) -> int | None:
-    """Return when a pool became saturated, or None if it has only just started, or runs batches."""
+def _saturated_minutes(
+    reader: ProcessStateReader, sel: Selection, pool: WorkerPool, start_ms: int, end_ms: int
+) -> dict[int, bool]:
+    """Return whether a pool was saturated, by the start of each minute in which it ran."""
+    period = replace(sel, start_ms=start_ms, end_ms=end_ms - 1)
+    pools = read_worker_time(reader, period, MS_PER_MINUTE) if reader.querier.reads_all_of(period) else {}
+    return {time_ms: step.utilization >= RELIEVED_UTILIZATION for time_ms, step in pools.get(pool, {}).items()}
 
-    def saturated_minutes(start_ms: int, end_ms: int) -> dict[int, bool]:
-        period = replace(sel, start_ms=start_ms, end_ms=end_ms - 1)
-        pools = read_worker_time(reader, period, MS_PER_MINUTE) if reader.querier.reads_all_of(period) else {}
-        return {time_ms: step.utilization >= RELIEVED_UTILIZATION for time_ms, step in pools.get(pool, {}).items()}
 
-    hour = saturated_minutes(sel.start_ms - MS_PER_HOUR, sel.start_ms)
-    relieved_ms = [time_ms for time_ms, is_saturated in hour.items() if not is_saturated]
-    if not relieved_ms:
-        return min(hour, default=None) if pool.is_web else None
-    since_ms = min((time_ms for time_ms in hour if time_ms > max(relieved_ms)), default=sel.start_ms)
-    if pool.is_web:
-        return since_ms
-    for days in (1, 7):  # a scheduled batch; the margin allows for daylight saving time
+def _rules(
+    reader: ProcessStateReader,
+    sel: Selection,
+    pool: WorkerPool,
+    time: WorkerTime,
+    hour: Mapping[int, bool],
+    since_ms: int,
+) -> Iterator[SuppressionRule]:
+    """Yield the rules by which busy workers are harmless. ``hour`` has the minutes before ``sel``."""
+    if not hour:
+        yield SuppressionRule.WARM_UP
+    if pool.is_web:  # only queues are meant to be busy
+        return
+    if all(hour.values()):
+        yield SuppressionRule.BATCH
+    for days in (1, 7):  # the margin allows for daylight saving time
         then_ms = since_ms - days * MS_PER_DAY
-        if any(saturated_minutes(then_ms - MS_PER_HOUR, then_ms + MS_PER_HOUR + OUTAGE_MS).values()):
-            return None
-    day = saturated_minutes(since_ms - MS_PER_DAY, since_ms)
+        if any(
+            _saturated_minutes(reader, sel, pool, then_ms - MS_PER_HOUR, then_ms + MS_PER_HOUR + OUTAGE_MS).values()
+        ):
+            yield SuppressionRule.RECURRING
+    day = _saturated_minutes(reader, sel, pool, since_ms - MS_PER_DAY, since_ms)
     # Workers take time to start, and batch queues pause.
     spare_minutes = len(day) - sum(day.values())
-    return since_ms if spare_minutes > max(len(day) / 2, OUTAGE_MS / MS_PER_MINUTE) else None
+    if spare_minutes <= max(len(day) / 2, OUTAGE_MS / MS_PER_MINUTE):
+        yield SuppressionRule.BATCH
+    if read_worker_count(reader, sel) <= 1 and not _has_next_tasks(reader, sel, pool, time):
+        yield SuppressionRule.ONE_LONG_TASK
 
 
 def _has_next_tasks(reader: ProcessStateReader, sel: Selection, pool: WorkerPool, time: WorkerTime) -> bool:

@@ -13,6 +13,7 @@ from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.releases import Draw
+from ingest.insights.findings.suppression import SuppressedChange
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import Comparer
@@ -83,7 +84,9 @@ class CheckSources:
     alert_charts: Callable[[], dict[str, Sparkline]] = dict
     last_pushes_ms: Callable[[], Mapping[str, int]] = dict  #: by service
     links: Callable[[], Mapping[str, str]] = dict  #: the service behind each known destination
-    #: Whether this server rejects pushes, or a service's pushes arrive with old or rejected profiles.
+    #: Whether this server cannot store all pushes, or has lately rejected valid ones of the tenant.
+    loses_uploads: Callable[[], bool] = lambda: False
+    #: Whether a service's pushes still arrive, possibly with old or invalid profiles.
     may_be_delayed: Callable[[str], bool] = lambda _service: False
 
 
@@ -100,6 +103,7 @@ class CheckScope:
     prerequisite: Any = None  #: the service's state in the check that this one follows
     #: When the check resumed after its last interruption, during which this server may have received nothing.
     resumed_ms: int = 0
+    succeeded_ms: int = 0  #: the time of the last run that had a result
 
     @property
     def tenant(self) -> str:
@@ -128,6 +132,8 @@ class CheckResult(msgspec.Struct, Generic[S], frozen=True, omit_defaults=True):
     findings: tuple[Finding, ...] = ()
     state: S | None = None
     is_urgent: bool = False  #: run again at the next tick
+    suppressed: tuple[SuppressedChange, ...] = ()  #: a check returns the current ones, and gets the earlier ones too
+    lacks_uploads: bool = False  #: uploads may have been lost, so the next run counts as resumed after an interruption
 
     @property
     def by_subject(self) -> dict[str, Finding]:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ingest.insights.findings.checks import SERVICES, Check, Lane
 from ingest.insights.findings.scope import CheckScope, CheckSources, ServiceInventory, environment_matcher
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges
+from ingest.insights.findings.suppression import merge_suppressed
 from ingest.insights.findings.usage import last_hour_ms
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_MINUTE
@@ -102,7 +103,8 @@ class CheckRun:
 
     def _checked(self, last: CheckRow[Any], sources: CheckSources) -> CheckRow[Any]:
         check, key, now_ms = self.check, last.key, self.now_ms
-        was_interrupted = 0 < last.succeeded_ms < now_ms - self.interval_ms - _INTERRUPTION_MS
+        is_late = 0 < last.succeeded_ms < now_ms - self.interval_ms - _INTERRUPTION_MS
+        was_interrupted = is_late or last.result.lacks_uploads
         # A service's long ranges are read from roll-ups, which an unnecessary matcher could prevent.
         is_separated = key.is_staging or not check.is_per_service or self.state.has_staging(key.service)
         scope = CheckScope(
@@ -113,11 +115,14 @@ class CheckRun:
             (environment_matcher(key.is_staging),) if is_separated and check.separates_staging else (),
             check.follows and self._row_in(check.follows, last).result.state,
             now_ms if was_interrupted else min(now_ms, last.resumed_ms),
+            last.succeeded_ms,
         )
         context = {"tenant": sources.tenant, "check": check.name, "services": [key.service]}
         failing_ms = last.failing_ms or now_ms
         try:
-            return CheckRow(key, check.run(scope, last.result), now_ms, now_ms, scope.resumed_ms)
+            result = check.run(scope, last.result)
+            suppressed = merge_suppressed(last.result.suppressed, result.suppressed, result.by_subject, now_ms)
+            return CheckRow(key, replace(result, suppressed=suppressed), now_ms, now_ms, scope.resumed_ms)
         except (QueryRejectedError, UnavailableError) as error:
             problem, failing_ms = str(error), 0 if isinstance(error, QueryRejectedError) else failing_ms
             log.warning("attention_not_judged", **context, problem=problem)

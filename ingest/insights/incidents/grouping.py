@@ -105,7 +105,7 @@ def _rank(symptom: Symptom) -> tuple[int, bool, float, float, str]:
 
 def _began_together(left: Symptom, right: Symptom) -> bool:
     is_lost = left.kind is right.kind is SymptomKind.IDLE
-    is_exact = is_lost or (left.is_death and right.is_death)
+    is_exact = is_lost or (left.is_death and right.is_death and not left.is_unconfirmed)
     limit_ms = TOGETHER_MS if is_exact and left.service != right.service else ONSET_MS
     return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= limit_ms
 
@@ -113,7 +113,10 @@ def _began_together(left: Symptom, right: Symptom) -> bool:
 def _direct_causes(symptom: Symptom, by_service: Mapping[str, Sequence[Symptom]]) -> Iterator[Symptom]:
     """Yield the symptoms that this one demonstrably waits for, the most likely first."""
     own = by_service[symptom.service]
-    yield from _of_kind(own, SymptomKind.DOWN)
+    for outage in _of_kind(own, SymptomKind.DOWN):
+        # Missing uploads explain missing work, but no trouble that was reported.
+        if symptom.traits.is_shortfall or not outage.is_unconfirmed:
+            yield outage
     if is_killed(symptom.cause.ending):
         yield from _of_kind(own, SymptomKind.DYING)
     yield from _occupants(symptom, own)
@@ -231,6 +234,8 @@ def _explains(cause: Symptom, effect: Symptom) -> bool:
 def _resources(symptom: Symptom) -> Iterator[_Resource]:
     """Yield what a symptom may have in common with others of the same cause, the best evidence first."""
     service, cause = symptom.service, symptom.cause
+    if symptom.is_unconfirmed:
+        yield ("the network to this server",)
     yield from _error_origins(symptom)
     yield from _work_sources(symptom)
     yield from _bottlenecks(symptom)

@@ -30,6 +30,9 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     escalations_ms: tuple[int, ...] = ()  #: when further messages became due
     announced_harm: Harm | None = None  #: the greatest in any message; None if version 0.11 has sent it
     announced_deaths: tuple[str, ...] = ()  #: the services whose deaths a message has reported
+    #: The greatest harm of each service that a message has named. Empty if an earlier version has sent it.
+    announced_services: dict[str, Harm] = {}
+    newly_broken: tuple[str, ...] = ()  #: the services because of which the latest further message became due
     is_unobserved: bool = False  #: it closed without proof of a recovery
     is_intended: bool = False  #: a user has closed it, because the work was retired or changed on purpose
     #: What other incidents have announced of its services, and still goes on. No message may seem to revoke that.

@@ -1,7 +1,7 @@
 """Finds the reason for a handler's failures, and the server that is to blame for its trouble.
 
 A server is blamed only for its own new errors, or if it has stopped responding to all its callers. Slow or failing
-statements do not implicate it, so two of them stay two incidents.
+statements do not implicate it, so two of them stay two incidents. Neither do timeouts while it serves other callers.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from ingest.insights.incidents.thresholds import ONSET_MS
 from ingest.insights.process_state.reader import ProcessStateReader, TotalRow, of_service
 from ingest.insights.process_state.stacks import CountedStack
 from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES
+from ingest.profiles.calls import HANDLER_LABELS, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.outcomes import (
     NO_RESPONSE,
@@ -29,9 +30,12 @@ from ingest.profiles.outcomes import (
     StatusClass,
     blames_server,
     class_of,
+    is_ambiguous,
     parse_attempt,
     parse_call_outcome,
+    serves_other_callers,
 )
+from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_MINUTE
 
@@ -62,7 +66,10 @@ def read_outcome_cause(reader: ProcessStateReader, sel: Selection, symptom: Symp
         explains_calls = errors.total() >= MIN_WAIT_SHARE * troubled_calls
         has_stopped = may_skip_attempts and not any(map(_is_response, latest[server]))
         if (explains_calls or has_stopped) and _has_new_errors(reader, _before(sel, symptom), server, statuses):
-            return Cause(reason=reason or errors.most_common(1)[0][0], server=server)
+            [(status, _)] = errors.most_common(1)
+            if is_ambiguous(status) and _serves_others(reader, sel, symptom, server, _error_share(statuses)):
+                return Cause(reason=reason or status)
+            return Cause(reason=reason or status, server=server)
     return Cause(reason=reason)
 
 
@@ -90,6 +97,22 @@ def _suspects(attempts: Sequence[TotalRow], reason: str, waits_for_pool: bool) -
 def _has_new_errors(reader: ProcessStateReader, before: Selection, server: Server, statuses: Counter[str]) -> bool:
     [earlier] = reader.rows(before, (DESTINATION_OUTCOMES,), (), ONSET_MS)
     return _error_share(statuses) > 2 * _error_share(_by_server(earlier)[server])
+
+
+def _serves_others(
+    reader: ProcessStateReader, sel: Selection, symptom: Symptom, server: Server, error_share: float
+) -> bool:
+    """Return whether the server works for another route or task. The first minute may predate the trouble."""
+    start_ms = min(max(sel.start_ms, symptom.episode_ms + MS_PER_MINUTE), sel.end_ms)
+    period = replace(of_service(sel, symptom.service), start_ms=start_ms)
+    if server.has_address:  # otherwise, other services mean other servers
+        period = replace(period, matchers=(environment_matcher(symptom.is_muted),))
+    [rows] = reader.rows(period, (DESTINATION_OUTCOMES,), (LABEL_SERVICE_NAME, *HANDLER_LABELS), ONSET_MS)
+    by_caller: dict[Labels, list[TotalRow]] = defaultdict(list)
+    for row in rows:
+        if handler_of(dict(row.labels)):
+            by_caller[row.labels].append(row)
+    return serves_other_callers((_by_server(own)[server] for own in by_caller.values()), error_share)
 
 
 def _error_share(statuses: Counter[str]) -> float:

@@ -79,6 +79,8 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def predicates(self) -> tuple[str, str]:
         """What is said about its service while it lasts, and afterwards."""
+        if self.is_unconfirmed:
+            return "is silent", "was silent"
         if self.is_crash_loop:
             return "keeps crashing", "kept crashing"
         if self.kind is SymptomKind.DYING and self.episodes == 1:
@@ -90,7 +92,18 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         """How much users suffer from it."""
         if not self.is_severe:
             return Harm.MILD
-        return Harm.SEVERE if self.condition and self.condition.is_partial else self.traits.harm
+        may_serve = self.is_unconfirmed or (self.condition is not None and self.condition.is_partial)
+        return Harm.SEVERE if may_serve else self.traits.harm
+
+    @property
+    def label(self) -> str:
+        """The label of its row."""
+        return "silent" if self.is_unconfirmed else self.traits.label
+
+    @property
+    def is_unconfirmed(self) -> bool:
+        """Whether only the uploads of its service are known to have stopped."""
+        return self.condition is not None and self.condition.unconfirmed_until_ms > 0
 
     @property
     def is_death(self) -> bool:

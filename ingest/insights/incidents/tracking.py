@@ -23,11 +23,17 @@ from ingest.insights.incidents.thresholds import (
     RECURRENCE_MS,
     RECURRING_EPISODES,
 )
+from ingest.time_units import MS_PER_MINUTE
 
 #: Per incident. A symptom's key may contain a line, so a long incident could collect any number.
 _MAX_PAST_SYMPTOMS: Final = 200
-#: Further messages per incident. Harm grows at most three times, but services may go down one after another.
-_MAX_ESCALATIONS: Final = 6
+#: Further messages per incident, whose services may break one after another. The outbox has one bit for each.
+_MAX_ESCALATIONS: Final = 14
+#: After this many, a further message waits for the pause, and names all services that have broken meanwhile.
+_PROMPT_ESCALATIONS: Final = 6
+_ESCALATION_PAUSE_MS: Final = 10 * MS_PER_MINUTE
+#: Timeouts hover around the limit of severity. Once a message has shown this many failures, crossing it is no news.
+_MANY_FAILURES: Final = 1 / 4
 
 
 def track(
@@ -142,6 +148,8 @@ def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
 
 def _takes_over(symptom: Symptom, culprit: Symptom) -> bool:
     """Memory that runs out shows as a forecast and as a death in turn, and a crash loop begins with single deaths."""
+    if symptom.is_unconfirmed != culprit.is_unconfirmed:
+        return False
     is_alike = (symptom.cause.is_memory and culprit.cause.is_memory) or (symptom.is_death and culprit.is_death)
     # The tasks that were left in a queue have waited long when they run at last.
     is_alike |= (symptom.kind, culprit.kind) == (SymptomKind.QUEUED, SymptomKind.UNCONSUMED)
@@ -189,39 +197,76 @@ def _goes_on(symptom: Symptom, culprit: Symptom, now_ms: int) -> bool:
     return symptom.kind is not SymptomKind.DYING and not has_ended_too
 
 
+def _ongoing(incident: Incident, now_ms: int) -> list[Symptom]:
+    return [symptom for symptom in incident.symptoms if _goes_on(symptom, incident.culprit, now_ms)]
+
+
 def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
-    current = [symptom for symptom in incident.symptoms if _goes_on(symptom, incident.culprit, now_ms)]
+    current = _ongoing(incident, now_ms)
     if not current:
         return _ending(replace(incident, quiet_ms=incident.quiet_ms or now_ms), has_recovered, now_ms)
     incident = replace(incident, quiet_ms=0)
     if not incident.fired_ms:
-        if first_rule(opening_rules(incident, current, now_ms)) is not None:
+        if first_rule(_opening_rules(incident, current, now_ms)) is not None:
             return incident
         return _announced(replace(incident, fired_ms=now_ms, fired_labels=incident.labels))
     if incident.announced_harm is None and ("severity", "critical") in incident.fired_labels:
         return _announced(incident)
-    if len(incident.escalations_ms) < _MAX_ESCALATIONS and any(_is_news(symptom, incident) for symptom in current):
-        return _announced(replace(incident, escalations_ms=(*incident.escalations_ms, now_ms)))
+    if not incident.announced_services:  # an earlier version has announced it
+        incident = replace(incident, announced_services=_named_services(incident))
+    news = sorted({symptom.service for symptom in current if _is_news(symptom, incident)})
+    if news and _may_escalate(incident, now_ms):
+        return _announced(
+            replace(incident, escalations_ms=(*incident.escalations_ms, now_ms), newly_broken=tuple(news))
+        )
     return incident
+
+
+def _may_escalate(incident: Incident, now_ms: int) -> bool:
+    sent = len(incident.escalations_ms)
+    if sent < _PROMPT_ESCALATIONS:
+        return True
+    return sent < _MAX_ESCALATIONS and now_ms - incident.escalations_ms[-1] >= _ESCALATION_PAUSE_MS
 
 
 def _announced(incident: Incident) -> Incident:
     """Record what the message that is now due says."""
     current = [symptom for symptom in incident.symptoms if not symptom.is_over]
     harm = max(incident.announced_harm or Harm.MILD, *(symptom.harm for symptom in current))
-    # Timeouts hover around the limit of severity. Once a critical message has shown many, crossing it is no news.
-    if harm is Harm.SEVERE and any(own.kind is SymptomKind.FAILING and own.added >= 1 / 4 for own in current):
+    if harm is Harm.SEVERE and any(map(_has_many_failures, current)):
         harm = Harm.BROKEN
-    deaths = {*incident.announced_deaths, *(symptom.service for symptom in current if symptom.is_death)}
-    return replace(incident, announced_harm=harm, announced_deaths=tuple(sorted(deaths)))
+    dead = (symptom.service for symptom in current if symptom.is_death and not symptom.is_unconfirmed)
+    deaths = tuple(sorted({*incident.announced_deaths, *dead}))
+    return replace(incident, announced_harm=harm, announced_deaths=deaths, announced_services=_named_services(incident))
+
+
+def _named_services(incident: Incident) -> dict[str, Harm]:
+    harms = dict(incident.announced_services)
+    for symptom in incident.symptoms:
+        if not symptom.is_over:
+            harm = Harm.BROKEN if _has_many_failures(symptom) else symptom.harm
+            harms[symptom.service] = max(harm, harms.get(symptom.service, Harm.MILD))
+    return harms
+
+
+def _has_many_failures(symptom: Symptom) -> bool:
+    return symptom.kind is SymptomKind.FAILING and symptom.added >= _MANY_FAILURES
 
 
 def _is_news(symptom: Symptom, incident: Incident) -> bool:
-    """Return whether a symptom is worse than all that was announced, for longer than a burst."""
+    """Return whether a symptom is worse than what was announced of the incident, or of its own service."""
+    if symptom.is_unconfirmed:  # services that fall silent together are one message
+        return False
     if symptom.kind is SymptomKind.DOWN and symptom.service not in incident.announced_deaths:
         return True
     is_burst = symptom.evidence is not None and symptom.last_ms - symptom.evidence.severe_ms <= EXACT_BURST_MS
-    return symptom.harm > (incident.announced_harm or Harm.MILD) and _persists(symptom) and not is_burst
+    if is_burst or not symptom.is_severe or not _persists(symptom):
+        return False
+    is_worst_so_far = symptom.harm > (incident.announced_harm or Harm.MILD)
+    if symptom.is_death and symptom.service in incident.announced_deaths:
+        return is_worst_so_far
+    announced = incident.announced_services.get(symptom.service)
+    return is_worst_so_far or announced is None or announced < Harm.BROKEN <= symptom.harm
 
 
 def _ending(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
@@ -246,7 +291,16 @@ def _elsewhere(incident: Incident, incidents: Sequence[Incident]) -> tuple[tuple
     return tuple((service, worst[service].predicates[0]) for service in incident.services if service in worst)
 
 
-def opening_rules(incident: Incident, current: Sequence[Symptom], now_ms: int) -> Iterator[SuppressionRule]:
+def withholding_rule(incident: Incident, now_ms: int) -> SuppressionRule | None:
+    """Return why an incident has sent no message, or None if one is or was due."""
+    if incident.fired_ms:
+        return None
+    if incident.quiet_ms:
+        return SuppressionRule.MUTED if incident.is_muted else SuppressionRule.NOT_PERSISTENT
+    return first_rule(_opening_rules(incident, _ongoing(incident, now_ms), now_ms))
+
+
+def _opening_rules(incident: Incident, current: Sequence[Symptom], now_ms: int) -> Iterator[SuppressionRule]:
     """Yield the rules that hold back the opening message. ``current`` has the symptoms that go on."""
     culprit = incident.culprit
     if incident.is_muted:

@@ -53,6 +53,9 @@ def headline(incident: Incident) -> Iterator[Piece]:
     if alike := len({symptom.service for symptom in dead if symptom.predicates == lead.predicates} - {lead.service}):
         yield from (_words(f"{alike + 1} services"), _words(f" {_PLURALS.get(verb, verb)} {rest}"))
         return
+    also_fails = any(other.service == lead.service and other.kind is SymptomKind.FAILING for other in others)
+    if lead.kind is SymptomKind.SLOW and also_fails:
+        rest += " and failing"
     yield from (_name(_subject(incident, lead)), _words(f" {verb} {rest}"))
     victim = max(others, key=lambda symptom: symptom.harm, default=lead)
     if victim.harm > lead.harm and victim.harm >= Harm.BROKEN:
@@ -108,7 +111,7 @@ def _death_toll(dead: Sequence[Symptom]) -> Iterator[Piece]:
         sorted({symptom.service for symptom in dead}),
         {symptom.cause.host for symptom in dead},
     )
-    yield _words("Processes were lost together")
+    yield _words("Uploads stopped together" if dead[0].is_unconfirmed else "Processes were lost together")
     if host and not more_hosts:
         yield from (_words(" on "), _name(host))
     for position, service in enumerate(services[:_MAX_DEAD_SERVICES]):
@@ -138,13 +141,20 @@ def _victim_toll(lead: Symptom, victims: Sequence[Symptom], is_past: bool) -> It
         by_service[symptom.service][symptom.handler] = symptom
     verb = "affect" if any(symptom.traits.harm >= Harm.BROKEN or symptom.is_death for symptom in victims) else "slow"
     yield _words(f"It also {verb}{'ed' if is_past else 's'} ")
-    for position, (service, own) in enumerate(list(by_service.items())[:_MAX_NAMED_SERVICES]):
-        yield _separator(position, len(by_service))
-        yield _name(service)
-        if counts := _handler_counts(own.values(), are_others=service == lead.service and lead.handler is not None):
-            yield _words(f" ({counts})")
-    unnamed = len(by_service) - _MAX_NAMED_SERVICES
-    yield _words(f" and {counted(unnamed, 'more service')}." if unnamed > 0 else ".")
+    # The lead's own service is first, and then those with severe trouble, all of which should be named.
+    severe = {symptom.service for symptom in victims if symptom.is_severe or symptom.service == lead.service}
+    services = sorted(by_service, key=lambda service: (service != lead.service, service not in severe))
+    named = services[: min(max(_MAX_NAMED_SERVICES, len(severe)), _MAX_DEAD_SERVICES)]
+    for position, service in enumerate(named):
+        is_own = service == lead.service
+        counts = _handler_counts(by_service[service].values(), are_others=is_own and lead.handler is not None)
+        yield _separator(position, len(services))
+        if is_own:
+            yield _words(counts)
+        else:
+            yield from (_name(service), _words(f" ({counts})" if counts else ""))
+    unnamed = len(services) - len(named)
+    yield _words(f" and {counted(unnamed, 'more service')}." if unnamed else ".")
 
 
 def _handler_counts(symptoms: Iterable[Symptom], are_others: bool) -> str:
@@ -224,14 +234,31 @@ def _culprit_details(incident: Incident) -> Iterator[Piece]:
 
 
 def _victim_details(incident: Incident) -> Iterator[Piece]:
-    """Yield the figures of the other services that are broken, or suffer more than the culprit."""
+    """Yield the figures of the worst victim in each service, for a few services. Those that are news are preferred."""
     lead, *others = _reported(incident)
     is_past = bool(incident.quiet_ms)
-    worse = (symptom for symptom in others if symptom.harm > min(lead.harm, Harm.SEVERE) and not symptom.is_death)
-    worst = {symptom.service: symptom for symptom in sorted(worse, key=lambda symptom: (symptom.harm, symptom.added))}
-    for symptom in [symptom for symptom in worst.values() if symptom.service != lead.service][-_MAX_BROKEN_SERVICES:]:
-        yield from (_words(" "), _name(symptom.service), _words(f" {symptom.predicates[is_past]}: "))
-        yield from _sentence(symptom, is_past)
+    victims = sorted(
+        (other for other in others if _needs_figures(incident, lead, other)), key=lambda one: (one.harm, one.added)
+    )
+    worst = sorted(
+        {victim.service: victim for victim in victims}.values(), key=lambda one: one.service in incident.newly_broken
+    )
+    for victim in worst[-_MAX_BROKEN_SERVICES:]:
+        yield _words(" ")
+        if victim.service != lead.service:
+            yield from (_name(victim.service), _words(f" {victim.predicates[is_past]}: "))
+        has_same_server = lead.cause.server is not None and victim.cause.server == lead.cause.server
+        yield from _sentence(victim, is_past, has_cause=has_same_server and victim.cause.reason != lead.cause.reason)
+
+
+def _needs_figures(incident: Incident, lead: Symptom, victim: Symptom) -> bool:
+    if victim.is_death:
+        return False
+    if victim.service == lead.service:  # a slow route must not hide the failures of another
+        is_described = victim.handler == lead.handler or victim.key == incident.culprit.key
+        return lead.kind is SymptomKind.SLOW and victim.kind is SymptomKind.FAILING and not is_described
+    is_news = victim.is_severe and victim.service in incident.newly_broken
+    return is_news or victim.harm >= Harm.BROKEN or victim.harm > lead.harm
 
 
 def as_alert(incident: Incident, escalation: int | None = None) -> Alert:
@@ -300,7 +327,9 @@ def duration(incident: Incident) -> str:
     """Return the length of that period, or an empty string if it goes on or is a single event."""
     since_ms, ended_ms = period_ms(incident)
     seconds = (ended_ms - since_ms) // MS_PER_SECOND
-    return "at least " * incident.is_unobserved + elapsed(seconds) if seconds > 0 else ""
+    if seconds <= 0:
+        return ""
+    return f"at least {elapsed(seconds)}" if incident.is_unobserved else elapsed(seconds)
 
 
 def _sentence(symptom: Symptom, is_past: bool, has_cause: bool = False) -> Iterator[Piece]:

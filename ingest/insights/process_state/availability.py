@@ -73,6 +73,7 @@ class Outage(NamedTuple):
     crashes: Sequence[Crash] = ()
     is_serving: bool = False  #: calls have ended between the crashes
     host: str = ""  #: on which all its programs vanished
+    silent_ms: int = 0  #: the last heartbeat of those programs
 
 
 def was_busy(calls_ms: Sequence[int]) -> bool:
@@ -177,7 +178,8 @@ def find_interruption(activity: ServiceActivity, now_ms: int) -> Outage | None:
     if _ProgramFates.of(programs, 0, now_ms).silent != programs:
         return None
     host, *more_hosts = {program.host for program in programs}
-    return Outage(OutageKind.VANISHED, last_call_ms, host="" if more_hosts else host)
+    silent_ms = max(program.last_ms for program in programs)
+    return Outage(OutageKind.VANISHED, last_call_ms, host="" if more_hosts else host, silent_ms=silent_ms)
 
 
 def _crashes_since(activity: ServiceActivity, last_call_ms: int) -> list[Crash]:

@@ -26,6 +26,8 @@ HISTORY_MS: Final = 36 * MS_PER_DAY
 #: A run is on time within a tenth of the interval, but within these bounds. A task has the timestamp of its upload.
 _MIN_TOLERANCE_MS: Final = 20 * MS_PER_SECOND
 _MAX_TOLERANCE_MS: Final = 15 * MS_PER_MINUTE
+#: Daily timers are often started with a random delay of up to this, as by systemd and anacron.
+_RANDOM_DELAY_MS: Final = MS_PER_HOUR
 #: Only the latest runs count, so that a changed schedule is learnt.
 _JUDGED_GAPS: Final = 20
 _MIN_PUNCTUAL: Final = 0.7
@@ -49,11 +51,7 @@ class JobSchedule:
     starts_ms: Sequence[int]  #: ascending
     interval_ms: int  #: the usual one
     duration_ms: int  #: the longest of the latest runs
-
-    @property
-    def tolerance_ms(self) -> int:
-        """How early or late a punctual run may be."""
-        return min(max(_MIN_TOLERANCE_MS, self.interval_ms // 10), _MAX_TOLERANCE_MS)
+    tolerance_ms: int  #: how early or late a punctual run may be
 
     @property
     def due_ms(self) -> int:
@@ -72,12 +70,26 @@ class JobSchedule:
 
     def gap_after(self, start_ms: int) -> int:
         """Return the time to the next run: as in the last weeks, or else as on the last days, or else the usual one."""
+        if short_ms := self._short_gap_after(start_ms):
+            return short_ms
         for days in ((7, 14), (1, 2, 3)):
             if gaps := [gap for day in days if (gap := self._gap_at(start_ms - day * MS_PER_DAY))]:
                 # An hour more or less in a daily job's gap was a change of the clocks.
                 is_shifted = self.interval_ms >= MS_PER_DAY // 2 and min(gaps) < self.interval_ms + 2 * MS_PER_HOUR
                 return self.interval_ms if is_shifted else max(min(gaps), self.interval_ms)
         return self.interval_ms
+
+    def _short_gap_after(self, start_ms: int) -> int:
+        """Return a gap that is shorter than the usual one, as from 8 to 12 in ``0 8,12,18 * * *``, or else 0.
+
+        It must have followed this time on the last two days with a run. A run by hand shortens only one gap, and the
+        gaps of an earlier schedule are not among the latest runs.
+        """
+        oldest_ms = self.starts_ms[-3 * _JUDGED_GAPS :][0]
+        earlier_ms = range(start_ms - MS_PER_DAY, max(oldest_ms - self.tolerance_ms, start_ms - _WEEK_MS), -MS_PER_DAY)
+        gaps = list(filter(None, map(self._gap_at, earlier_ms)))[:2]
+        is_repeated = len(gaps) == 2 and abs(gaps[0] - gaps[1]) <= self.tolerance_ms
+        return max(gaps) if is_repeated and max(gaps) < self.interval_ms - self.tolerance_ms else 0
 
     def _gap_at(self, start_ms: int) -> int:
         at = bisect_left(self.starts_ms, start_ms - self.tolerance_ms)
@@ -86,6 +98,8 @@ class JobSchedule:
 
     def _latest_after(self, start_ms: int) -> int:
         """Return the latest time at which the next run is plausible. The job's time zone is unknown."""
+        if short_ms := self._short_gap_after(start_ms):
+            return start_ms + short_ms
         gap_ms = max(self.gap_after(start_ms + shift_ms) for shift_ms in (-MS_PER_HOUR, 0, MS_PER_HOUR))
         is_pause = gap_ms > max(2 * self.interval_ms, 3 * MS_PER_HOUR)
         # The clocks may have changed before a pause, and may change during it.
@@ -109,26 +123,36 @@ def learn_schedule(runs: Iterable[JobRun]) -> JobSchedule | None:
         else:
             merged.append(run)
     latest = merged[-_JUDGED_GAPS - 1 :]
-    gaps = {run: later.start_ms - run.start_ms for run, later in pairwise(latest)}
-    if len(gaps) < 3 or (interval_ms := median_low(gaps.values())) <= 2 * _MIN_TOLERANCE_MS:
+    gaps = [later.start_ms - run.start_ms for run, later in pairwise(latest)]
+    if len(gaps) < 3 or (interval_ms := median_low(gaps)) <= 2 * _MIN_TOLERANCE_MS:
         return None
-    schedule = JobSchedule([run.start_ms for run in merged], interval_ms, max(run.duration_ms for run in latest))
+    tolerances_ms = [min(max(_MIN_TOLERANCE_MS, interval_ms // 10), _MAX_TOLERANCE_MS)]
+    if interval_ms >= MS_PER_DAY - _RANDOM_DELAY_MS:  # a wider tolerance needs more runs to rule out chance
+        tolerances_ms.append(_RANDOM_DELAY_MS)
+    starts_ms, duration_ms = [run.start_ms for run in merged], max(run.duration_ms for run in latest)
+    schedules = (JobSchedule(starts_ms, interval_ms, duration_ms, tolerance_ms) for tolerance_ms in tolerances_ms)
+    return next((schedule for schedule in schedules if _is_followed(schedule, merged)), None)
+
+
+def _is_followed(schedule: JobSchedule, runs: Sequence[JobRun]) -> bool:
+    """Return whether more runs were punctual than runs at random times would be."""
+    interval_ms, judged = schedule.interval_ms, runs[-_JUDGED_GAPS - 1 : -1]
     # Uploads are regular too, but the number of ordinary tasks in them is not.
-    [(calls, _)] = Counter(run.calls for run in gaps).most_common(1)
+    [(calls, _)] = Counter(run.calls for run in judged).most_common(1)
     is_punctual = [
         (run.calls == calls or interval_ms > 5 * MS_PER_MINUTE)
         and any(
             abs(later.start_ms - run.start_ms - gap_ms) <= schedule.tolerance_ms
             for gap_ms in (interval_ms, schedule.gap_after(run.start_ms))
         )
-        for run, later in pairwise(merged[-3 * _JUDGED_GAPS :])
+        for run, later in pairwise(runs[-3 * _JUDGED_GAPS :])
     ]
     # Among many runs at random times, a few in a row look regular. After a change, a schedule is soon the majority.
     if 3 * sum(is_punctual) < 2 * len(is_punctual):
-        return None
-    punctual = sum(is_punctual[-len(gaps) :])
-    chance = math.comb(len(gaps), punctual) ** 2 * (1.3 * schedule.tolerance_ms / interval_ms) ** (punctual - 1)
-    return schedule if punctual >= _MIN_PUNCTUAL * len(gaps) and chance <= _MAX_CHANCE else None
+        return False
+    punctual = sum(is_punctual[-len(judged) :])
+    chance = math.comb(len(judged), punctual) ** 2 * (1.3 * schedule.tolerance_ms / interval_ms) ** (punctual - 1)
+    return punctual >= _MIN_PUNCTUAL * len(judged) and chance <= _MAX_CHANCE
 
 
 def read_weeks(reader: ProcessStateReader, sel: Selection, read: Callable[[Selection], T]) -> T:

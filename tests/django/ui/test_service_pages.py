@@ -281,7 +281,7 @@ def test_the_flame_graph_comparison_and_report_of_a_service_have_its_tabs(page: 
         return text_of("".join(re.findall(r'<nav class="page-tabs" aria-label="Service">.*?</nav>', html)))
 
     service = page("/service", service="shop", tab="releases")
-    assert tabs(service) == "Overview Releases Queries Memory Flame graph Report"
+    assert tabs(service) == "Overview Releases Queries Memory Checks Flame graph Report"
     for path in ("/explore", "/diff", "/report"):
         assert re.search(f'href="{path}\\?[^"]*service=shop', service)
         assert tabs(page(path, service="shop")) == tabs(service)

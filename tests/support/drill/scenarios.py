@@ -50,18 +50,23 @@ class Message(NamedTuple):
 
 
 def violations(tenant: str, messages: Sequence[Message]) -> Iterator[str]:
-    """Describe each way in which the messages differ from one timely opening and one closing message per fault."""
+    """Describe each way in which the messages differ from one timely opening and one closing message per fault.
+
+    In between, one further message may name the victims that the opening message came too early for.
+    """
     unexplained = list(messages)
     for scenario in (scenario for scenario in SCENARIOS if scenario.tenant == tenant):
         keys = {
-            payload["groupKey"]
+            payload["commonLabels"]["phlare_incident"]
             for _, payload in messages
             if payload["status"] == "firing"
             and payload["text"].startswith(f"{scenario.service} ")
             and any(line in payload["text"] for line in scenario.lines)
         }
-        own = [message for message in messages if message.payload["groupKey"] in keys]
+        own = [message for message in messages if message.payload["commonLabels"]["phlare_incident"] in keys]
         unexplained = [message for message in unexplained if message not in own]
+        if own and any(victim not in own[0].payload["text"] for victim in scenario.affected):
+            own = _without_first_escalation(own)
         if (statuses := [message.payload["status"] for message in own]) != ["firing", "resolved"]:
             yield f"{scenario.name}: the messages were {statuses}"
         elif not 0 < (delay := own[0].seconds - FAULT_SECONDS) <= 60 * scenario.max_minutes:
@@ -69,3 +74,13 @@ def violations(tenant: str, messages: Sequence[Message]) -> Iterator[str]:
         elif own[1].seconds < REPAIR_SECONDS:
             yield f"{scenario.name}: the closing message came before the repair"
     yield from (f"unexpected message: {message.payload['text']}" for message in unexplained)
+
+
+def _without_first_escalation(messages: Sequence[Message]) -> list[Message]:
+    """Drop the alert with the number 1 while it fires, and the closing of the alert that it follows."""
+    return [
+        Message(seconds, payload)
+        for seconds, payload in messages
+        if (payload["status"], payload["commonLabels"].get("phlare_escalation")) != ("firing", "1")
+        and not payload["text"].startswith("Closing the earlier alert")
+    ]

@@ -27,7 +27,13 @@ class Judge:
     messages: Sequence[ChatMessage]
 
     def violations(self) -> list[str]:
-        invariants = self.severe_is_said, self.resolved_is_observed, self.worst_leads, self.one_incident_per_cause
+        invariants = (
+            self.severe_is_said,
+            self.broken_is_named,
+            self.resolved_is_observed,
+            self.worst_leads,
+            self.one_incident_per_cause,
+        )
         return [f"{invariant.__name__}: {text}" for invariant in invariants for text in invariant()]
 
     def severe_is_said(self) -> Iterator[str]:
@@ -42,6 +48,16 @@ class Judge:
                     if harm and is_watched and not any(self._says(name, harm, at) for name in names):
                         yield f"{service.name} {route.path} is {harm} in minute {at // MINUTE}"
                         break
+
+    def broken_is_named(self) -> Iterator[str]:
+        """A service whose calls have mostly failed for a while is named in a critical message, also as a victim."""
+        pause = self.history.server_pause
+        critical = [one for one in self.messages if (one.status, one.labels["severity"]) == ("firing", "critical")]
+        for service, path in self.ledger:
+            named_at = min((one.at for one in critical if service in one.text), default=self.history.seconds)
+            ends = range(GRACE, named_at - len(pause), MINUTE)
+            if any(self._harm(service, path, at - GRACE, at) == "failing" for at in ends):
+                yield f"no message names {service} in time"
 
     def resolved_is_observed(self) -> Iterator[str]:
         """The last calls before "Resolved" succeeded. An incident whose calls succeed again ends in no other way."""

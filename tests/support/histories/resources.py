@@ -20,6 +20,7 @@ from tests.support.histories.world import STEP, Event, History, Route, RouteStat
 MINUTE = 60
 WAYS = ("refuses", "hangs", "returns errors", "vanishes")
 _TIMEOUT_SECONDS = 2.0
+_BASELINE_SECONDS = 30 * MINUTE
 _JOB_SECONDS = 2 * MINUTE
 
 
@@ -63,6 +64,24 @@ def _lose_tasks(state: ServiceState, _at: int, random: Random, share: float) -> 
             state.samples.append((call_types.CALLS, (("queue", "mail"), ("task", "send")), (added("call"),), 1))
 
 
+def _lose_delayed_tasks(state: ServiceState, at: int, random: Random, share: float) -> None:
+    _lose_tasks(state, at, random, share)
+    sent = sum(kind is call_types.TASKS_SENT for kind, *_ in state.samples)
+    state.samples.append((call_types.TASKS_DELAYED, (), (added("send to mail"),), sent))
+    state.samples.append((call_types.TASK_EVENTS, (), (added("send to mail: due in 0 min"),), sent))
+
+
+def _rename_task(state: ServiceState, at: int, random: Random, share: float) -> None:
+    """The workers learn the new name when the fault ends."""
+    name = "send" if at < _BASELINE_SECONDS else "deliver"
+    for _ in range(random.randrange(9)):
+        state.samples.append((call_types.TASKS_SENT, (), (added(f"{name} to mail"),), 1))
+        if share:
+            state.samples.append((call_types.TASK_EVENTS, (), (added(f"{name} to mail: unknown"),), 1))
+        else:
+            state.samples.append((call_types.CALLS, (("queue", "mail"), ("task", name)), (added("call"),), 1))
+
+
 def _lose_runs(state: ServiceState, at: int, _: Random, share: float) -> None:
     if at % _JOB_SECONDS == 0 and not share:
         state.samples.append((call_types.CALLS, (("call_kind", "run"), ("task", "sync.py")), (added("call"),), 1))
@@ -97,6 +116,8 @@ CASES = {
     **{f"proxy {way}": ResourceCase(_lose_requests, "gets less", True, minutes=15) for way in WAYS},
     "proxy drops credentials": ResourceCase(partial(_fail, RouteState(fallback="HTTP 403")), "HTTP 403"),
     "broker delivers nothing": ResourceCase(_lose_tasks, "queue mail"),
+    "broker delivers no delayed task": ResourceCase(_lose_delayed_tasks, "queue mail"),
+    "workers lack a task": ResourceCase(_rename_task, "deliver in the queue mail", shares=(1.0,)),
     # Two runs, and the next check.
     **{f"scheduler {way}": ResourceCase(_lose_runs, "sync.py", True, minutes=5.5, shares=(1.0,)) for way in WAYS},
 }
@@ -109,7 +130,7 @@ def resource_history(case: ResourceCase, share: float, seed: int) -> History:
         Service(name, "web-1", (Route("/list", 10 * 4 ** random.random(), 0.05), Route("/item", 10, 0.03)))
         for name in ("orders", "billing")[: 1 + case.is_shared]
     )
-    start = 30 * MINUTE + STEP * random.randrange(8)
+    start = _BASELINE_SECONDS + STEP * random.randrange(8)
     end, names = start + round(case.minutes + 5) * MINUTE, tuple(service.key for service in services)
     usage = Event("", names, 0, 0, lambda state, at: case.apply(state, at, random, share * (start <= at < end)))
     closing_minutes = 40 if case.clue in ("ENOMEM", "out of memory") else 22  # trouble with memory may recur

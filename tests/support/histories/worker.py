@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from ingest.adapters.alerting.earlier_findings import decode_incident, encode_incident
 from ingest.alerting.rules.alerts import Alert
@@ -23,8 +23,11 @@ _CHECKS = [check for check in CHECKS if check.lane is not Lane.BACKGROUND]
 class SimulatedWorker:
     """Findings and incidents pass through their stored form at every tick, as if the worker restarted."""
 
-    def __init__(self, querier: Querier, links: Mapping[str, str]) -> None:
-        self._sources, self._reader = sources_of(querier, links=lambda: links), ProcessStateReader(querier)
+    def __init__(
+        self, querier: Querier, links: Mapping[str, str], loses_uploads: Callable[[], bool] = lambda: False
+    ) -> None:
+        self._sources = sources_of(querier, links=lambda: links, loses_uploads=loses_uploads)
+        self._reader = ProcessStateReader(querier)
         self.state, self.incidents = FindingsState(), list[Incident]()
 
     def tick(self, now_ms: int) -> Iterator[Alert]:

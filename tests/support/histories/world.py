@@ -94,6 +94,8 @@ class History(NamedTuple):
     events: tuple[Event, ...]
     seconds: int
     server_pause: range = range(0)  #: the server is stopped, and uploads wait
+    network_cut: range = range(0)  #: the server runs and notices nothing, but no upload reaches it
+    overload: range = range(0)  #: the server rejects most uploads, and knows that only at times
 
 
 class ClientCall(NamedTuple):

@@ -14,8 +14,16 @@ from ingest.insights.findings.shortfalls.jobs import WatchedJob, recent_jobs, wa
 from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
 from ingest.insights.findings.shortfalls.tracking import ShortfallState, track_shortfalls
+from ingest.insights.findings.suppression import SuppressionRule
 from ingest.insights.process_state.schedules import JobRun
-from ingest.profiles.call_types import CALL_OUTCOMES, CALLS, DESTINATION_OUTCOMES, TASKS_SENT
+from ingest.profiles.call_types import (
+    CALL_OUTCOMES,
+    CALLS,
+    DESTINATION_OUTCOMES,
+    TASK_EVENTS,
+    TASKS_DELAYED,
+    TASKS_SENT,
+)
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.process_state import HEARTBEATS, WORKER_BUSY, WORKER_CAPACITY
 from ingest.time_units import MS_PER_MINUTE
@@ -35,6 +43,7 @@ class Fleet:
         self.minutes, self.random = np.arange(minutes), np.random.default_rng(seed)
         self.links: dict[str, str] = {}
         self.history_reads = 0
+        self.applied_rules: set[SuppressionRule] = set()
         self._counts = WorkCounts(time_ms(0), time_ms(minutes), MS_PER_MINUTE)
         self._runs: dict[str, list[JobRun]] = defaultdict(list)
 
@@ -66,6 +75,16 @@ class Fleet:
 
     def send(self, service: str, task: str, queue: str, tasks: Any) -> None:
         self._add(TASKS_SENT, service, f"{task} to {queue}", tasks)
+
+    def send_delayed(self, service: str, task: str, queue: str, tasks: np.ndarray, minutes: int) -> np.ndarray:
+        """Return the tasks that become due in each minute."""
+        self.send(service, task, queue, tasks)
+        self._add(TASKS_DELAYED, service, f"{task} to {queue}", tasks)
+        self._add(TASK_EVENTS, service, f"{task} to {queue}: due in {minutes} min", tasks)
+        return np.append(np.zeros(minutes, int), tasks)[: len(tasks)]
+
+    def discard(self, service: str, task: str, queue: str, tasks: Any, event: str) -> None:
+        self._add(TASK_EVENTS, service, f"{task} to {queue}: {event}", tasks)
 
     def consume(self, service: str, task: str, queue: str, sent: Any, capacity: Any) -> None:
         """Run the tasks in order, at most ``capacity`` per minute. A tenth arrive too late for their minute."""
@@ -112,7 +131,8 @@ class Fleet:
         state, jobs = ShortfallState(), None
         for minute in minutes:
             counts = self.read("", time_ms(minute - WINDOW_MINUTES), now_ms := time_ms(minute))
-            state = track_shortfalls(state, counts, self.read, self.links, lambda _service: False)
+            state, suppressed = track_shortfalls(state, counts, self.read, self.links, lambda _shortfall: ())
+            self.applied_rules.update(rule for _, rule in suppressed)
             seen = recent_jobs(self.read("", MONDAY_MS, now_ms) if jobs is None else counts)
             jobs = watch_jobs(jobs or (), seen, lambda job, end_ms=now_ms: self._runs_of(job, end_ms), 0, now_ms)
             yield minute, state, [job for job in jobs if job.missed_ms]

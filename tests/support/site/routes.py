@@ -194,6 +194,7 @@ ROWS = [
     Row("api/v1/calls/denominator", "GET", Kind.QUERY),
     Row("api/v1/running", "GET", Kind.QUERY),
     Row("api/v1/deaths", "GET", Kind.QUERY),
+    Row("api/v1/checks", "GET", Kind.QUERY),
     Row("api/v1/outcomes", "GET", Kind.QUERY),
     Row("api/v1/runs", "GET", Kind.QUERY),
     Row("api/v1/releases", "GET", Kind.QUERY),

@@ -65,7 +65,7 @@ def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) 
     querier = demo_hour(now_ms, PAYMENTS).querier()
     check = RiseCheck(querier, HourlySeriesCache(), CallKinds(""), TENANT, "version", "payments", now_ms)
 
-    rises, _ = check.rises((), has_runs=False)
+    rises = check.rises((), has_runs=False).rises
 
     [finding] = rise_findings("payments", rises)
     assert finding.title == "POST /payments"

@@ -75,6 +75,22 @@ def find_onset(series: WorkSeries, observed: F64) -> Onset | None:
     return Onset(start, baseline, usual_rate, point.usual.mean, share, _duration(series, observed, point, start))
 
 
+def find_discard_onset(series: WorkSeries, observed: F64) -> Onset | None:
+    """Return since when workers discard a task that they do not know. That needs no baseline: each one is lost."""
+    assert series.expected is not None
+    discarded = series.expected - series.succeeded
+    steps = np.flatnonzero(discarded)
+    # Each rolling deploy may discard a few. If the task has run without a loss in between, those do not add up.
+    healthy = np.flatnonzero((series.succeeded > 0) & (discarded == 0))
+    steps = steps[steps > healthy.max(initial=-1)]
+    if discarded[steps].sum() < MIN_BAD_CALLS:
+        return None
+    start, last = int(steps[0]), int(steps[-1])
+    share = float(discarded[start:].sum() / series.expected[start:].sum())
+    rate = mean_rate(series.expected, observed, slice(start, last + 1))
+    return Onset(start, slice(start, start), rate, 0.0, share, minutes=last - start)
+
+
 def _baseline(succeeded: F64, expected: F64, start: int) -> slice:
     """Return the last steps before ``start``, or all of them if those have less than one success per minute."""
     first = int(np.argmax((succeeded > 0) | (expected > 0)))

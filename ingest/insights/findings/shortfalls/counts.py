@@ -14,11 +14,29 @@ from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.totals import F64
 from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import CALL_OUTCOMES, CALLS, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
+from ingest.profiles.call_types import (
+    CALL_OUTCOMES,
+    CALLS,
+    DESTINATION_OUTCOMES,
+    TASK_EVENTS,
+    TASKS_DELAYED,
+    TASKS_SENT,
+)
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, LABEL_TASK, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.outcomes import Server, StatusClass, parse_attempt, parse_call_outcome, parse_sent_task
+from ingest.profiles.outcomes import (
+    TASK_REVOKED,
+    TASK_UNKNOWN,
+    Attempt,
+    Server,
+    StatusClass,
+    delay_minutes,
+    parse_attempt,
+    parse_call_outcome,
+    parse_sent_task,
+    parse_task_event,
+)
 from ingest.profiles.process_state import (
     HEARTBEATS,
     LABEL_WORKER_POOL,
@@ -28,6 +46,7 @@ from ingest.profiles.process_state import (
     WORKER_CAPACITY,
 )
 from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_MINUTE
 
 K = TypeVar("K")
 
@@ -39,6 +58,7 @@ ALL_TYPES: Final = (
     DESTINATION_OUTCOMES,
     TASKS_SENT,
     TASKS_DELAYED,
+    TASK_EVENTS,
     WORKER_BUSY,
     WORKER_CAPACITY,
 )
@@ -55,11 +75,22 @@ class ServiceCounts:
     attempts: dict[Server, dict[str, F64]] = field(default_factory=dict)
     #: The attempts of each handler, by status.
     callers: dict[Server, dict[Handler, dict[str, F64]]] = field(default_factory=dict)
-    sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, without delayed ones
+    sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, when they became due
+    revoked: dict[tuple[str, str], F64] = field(default_factory=dict)  #: or expired, when its workers discarded them
+    unknown: dict[tuple[str, str], F64] = field(default_factory=dict)  #: discarded, because its workers lack the task
     consumed: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task
     heartbeats: dict[str, F64] = field(default_factory=dict)  #: of running programs, by release
     stops: dict[str, F64] = field(default_factory=dict)  #: by release
     task_time: dict[ProfileType, F64] = field(default_factory=dict)  #: the busy time and the capacity of task workers
+
+    def add_attempts(self, attempt: Attempt, handler: Handler | None, row: F64) -> None:
+        """Add the attempts that have one server and status."""
+        statuses = self.attempts.setdefault(attempt.server, {})
+        _add(statuses, attempt.status, row)
+        if attempt.is_late:
+            _add(statuses, "ok", -row)
+        if handler:
+            _add(self.callers.setdefault(attempt.server, {}).setdefault(handler, {}), attempt.status, row)
 
 
 @dataclass(frozen=True)
@@ -129,17 +160,27 @@ class WorkCounts:
             if (outcome := parse_call_outcome(leaf)).status_class is not StatusClass.FAILED:
                 _add(own.statuses.setdefault(handler, {}), outcome.status, row)
         elif kind is DESTINATION_OUTCOMES and (attempt := parse_attempt(leaf)):
-            _add(statuses := own.attempts.setdefault(attempt.server, {}), attempt.status, row)
-            if attempt.is_late:
-                _add(statuses, "ok", -row)
-            if handler:
-                _add(own.callers.setdefault(attempt.server, {}).setdefault(handler, {}), attempt.status, row)
+            own.add_attempts(attempt, handler, row)
         elif kind in (TASKS_SENT, TASKS_DELAYED):
             _add(own.sent, parse_sent_task(leaf), row if kind is TASKS_SENT else -row)
+        elif kind is TASK_EVENTS:
+            self._add_task_event(own, leaf, row)
         elif kind is HEARTBEATS:
             _add(own.stops if leaf == STOPPED else own.heartbeats, labels.get(self.release_label, ""), row)
         elif kind in (WORKER_BUSY, WORKER_CAPACITY) and labels.get(LABEL_WORKER_POOL) != WEB_POOL:
             _add(own.task_time, kind, row)
+
+    def _add_task_event(self, own: ServiceCounts, leaf: str, row: F64) -> None:
+        key, event = parse_task_event(leaf)
+        if event == TASK_REVOKED:
+            _add(own.revoked, key, row)
+        elif event == TASK_UNKNOWN:
+            _add(own.unknown, key, row)
+        elif (minutes := delay_minutes(event)) is not None:
+            steps = minutes * MS_PER_MINUTE // self.step_ms
+            due = np.concatenate((np.zeros(steps), row))[: len(row)]
+            # Only a part of an earlier step's tasks is due in the incomplete last step.
+            _add(own.sent, key, due * self.lengths if steps else due)
 
 
 def _add(rows: dict[K, F64], key: K, row: F64) -> None:

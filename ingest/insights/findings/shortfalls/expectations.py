@@ -44,11 +44,14 @@ class Work(msgspec.Struct, frozen=True, omit_defaults=True):
     former_server: Server | None = None  #: the baseline of an address that has never worked
     #: The routes whose success is a redirect, as after a form.
     redirecting: tuple[Handler, ...] = ()
+    is_unknown_task: bool = False  #: the workers receive it, and discard it
 
     @property
     def family(self) -> tuple[str, ...]:
         """What the work of all handlers has in common with that of each one."""
         kind = "tasks" if self.is_of_tasks else ""
+        if self.is_unknown_task:
+            kind = "unknown tasks"
         return self.basis, self.service, kind, *(self.server or ()), self.queue
 
     @property
@@ -83,6 +86,9 @@ def list_work(counts: WorkCounts, service: str) -> Iterator[Work]:
 
 
 def _queue_work(counts: WorkCounts, service: str) -> Iterator[Work]:
+    for queue, task in sorted(counts.services[service].unknown):
+        handler = Handler(LABEL_TASK, task)
+        yield Work(Basis.SENT, service, handler, is_of_tasks=True, queue=queue, tasks=(task,), is_unknown_task=True)
     for (queue, former), tasks in _consumed_tasks(counts, counts.services[service]).items():
         whole = Work(
             Basis.SENT, service, is_of_tasks=True, queue=queue, former_queue=former, tasks=tuple(sorted(tasks))
@@ -158,11 +164,25 @@ def _status_series(counts: WorkCounts, work: Work) -> WorkSeries:
 
 
 def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
-    keys = {(queue, task) for task in work.tasks for queue in (work.queue, work.former_queue) if queue}
     services = counts.services.values()
-    ran = counts.total(other.consumed[key] for other in services for key in keys & other.consumed.keys())
-    sent = counts.total(other.sent[key] for other in services for key in keys & other.sent.keys())
-    return WorkSeries(ran, sent)
+    ran = counts.total(tasks_of(counts, work, other.consumed) for other in services if other.consumed)
+    if work.is_unknown_task:
+        return WorkSeries(ran, ran + tasks_of(counts, work, counts.services[work.service].unknown))
+    due = counts.total(tasks_of(counts, work, other.sent) for other in services if other.sent)
+    revoked = counts.total(tasks_of(counts, work, other.revoked) for other in services if other.revoked)
+    # Those that the workers do not know are a work of their own.
+    discarded = revoked + counts.total(tasks_of(counts, work, other.unknown) for other in services if other.unknown)
+    if discarded.any():
+        # A worker discards a task after it was due, so each discard cancels the latest task before it.
+        totals = np.maximum((due - discarded).cumsum(), 0)
+        due = np.diff(np.minimum.accumulate(totals[::-1])[::-1], prepend=0)
+    return WorkSeries(ran, due)
+
+
+def tasks_of(counts: WorkCounts, work: Work, rows: Mapping[tuple[str, str], F64]) -> F64:
+    """Return the sum of a work's rows among those by queue and task."""
+    queues = (work.queue, work.former_queue) if work.former_queue else (work.queue,)
+    return counts.total(rows[queue, task] for task in work.tasks for queue in queues if (queue, task) in rows)
 
 
 def _rate_series(counts: WorkCounts, work: Work) -> WorkSeries:
@@ -188,6 +208,14 @@ def affected_callers(counts: WorkCounts, work: Work, status: str, steps: slice) 
     callers = counts.services[work.service].callers.get(work.server, {}) if work.server else {}
     errors = {handler: rows[status][steps].sum() for handler, rows in callers.items() if status in rows}
     return sorted(filter(errors.__getitem__, errors), key=lambda handler: (-errors[handler], handler))
+
+
+def server_callers(counts: WorkCounts, service: str, server: Server, steps: slice) -> Iterator[dict[str, float]]:
+    """Yield the attempts by status of each route and task that uses a service's server."""
+    for name, other in counts.services.items():
+        if server.has_address or name == service:
+            for statuses in other.callers.get(server, {}).values():
+                yield {status: float(row[steps].sum()) for status, row in statuses.items()}
 
 
 def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[str, F64]:

@@ -35,6 +35,7 @@ class WatchedJob(msgspec.Struct, frozen=True, omit_defaults=True):
     interval_ms: int = 0  #: 0 unless it is regular
     started_ms: int = 0  #: of its latest run, as of the last read
     missed_ms: int = 0  #: when the first missing run was due; 0 unless the job is overdue
+    unconfirmed_ms: int = 0  #: the same if the uploads of the missing runs may have been lost
 
 
 def recent_jobs(counts: WorkCounts) -> Iterator[WatchedJob]:
@@ -51,7 +52,7 @@ def recent_jobs(counts: WorkCounts) -> Iterator[WatchedJob]:
 def watch_jobs(
     known: Iterable[WatchedJob],
     seen: Iterable[WatchedJob],
-    read_runs: Callable[[WatchedJob], list[JobRun] | None],
+    read_runs: Callable[[WatchedJob], list[JobRun]],
     observed_ms: int,
     now_ms: int,
 ) -> tuple[WatchedJob, ...]:
@@ -63,15 +64,16 @@ def watch_jobs(
             jobs[run.service, run.name] = replace(_after_run(job, run.ran_ms), seen_ms=now_ms)
     due = [job for job in jobs.values() if job.read_ms <= now_ms and (job.interval_ms or job.ran_ms > job.started_ms)]
     for job in sorted(due, key=lambda job: (not job.interval_ms, job.read_ms, -job.ran_ms))[:_MAX_READS]:
-        if (runs := read_runs(job)) is not None:  # otherwise its latest runs may be on their way
-            jobs[job.service, job.name] = _judged(job, runs, observed_ms, now_ms)
+        jobs[job.service, job.name] = _judged(replace(job, unconfirmed_ms=0), read_runs(job), observed_ms, now_ms)
     return tuple(jobs.values())
 
 
 def _after_run(job: WatchedJob, ran_ms: int) -> WatchedJob:
     # The latest gap covers a schedule that has become more frequent. The minute is for the run's place in its step.
     read_ms = ran_ms + MS_PER_MINUTE + 3 * min(job.interval_ms, ran_ms - job.ran_ms) // 2
-    return replace(job, ran_ms=ran_ms, read_ms=read_ms if job.interval_ms else job.read_ms, missed_ms=0)
+    return replace(
+        job, ran_ms=ran_ms, read_ms=read_ms if job.interval_ms else job.read_ms, missed_ms=0, unconfirmed_ms=0
+    )
 
 
 def _judged(job: WatchedJob, runs: list[JobRun], observed_ms: int, now_ms: int) -> WatchedJob:
@@ -85,7 +87,8 @@ def _judged(job: WatchedJob, runs: list[JobRun], observed_ms: int, now_ms: int) 
     if now_ms >= retired_ms:
         return replace(job, read_ms=now_ms + HISTORY_MS, missed_ms=0)
     if job.missed_ms != schedule.due_ms and now_ms < (overdue_ms := schedule.overdue_ms(max(observed_ms, job.seen_ms))):
-        return replace(job, read_ms=overdue_ms, missed_ms=0)
+        is_unconfirmed = now_ms >= schedule.overdue_ms(job.seen_ms)
+        return replace(job, read_ms=overdue_ms, missed_ms=0, unconfirmed_ms=schedule.due_ms if is_unconfirmed else 0)
     return replace(
         job, read_ms=min(retired_ms, now_ms + max(60 * MS_PER_MINUTE, job.interval_ms)), missed_ms=schedule.due_ms
     )

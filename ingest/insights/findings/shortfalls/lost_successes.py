@@ -55,8 +55,6 @@ def loss_rules(basis: Basis, series: WorkSeries, observed: F64, onset: Onset) ->
             return
     if loss.lost < _MIN_LOSS * onset.usual_rate:
         yield SuppressionRule.SUCCESSES_CONTINUE
-    if loss.rate(loss.just_before) - loss.rate(loss.after) < loss.lost / 2:
-        yield SuppressionRule.EARLIER_DECLINE
     if series.expected is None:
         yield from _rate_rules(loss)
     elif basis is Basis.SENT:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -20,11 +20,12 @@ from ingest.insights.findings.shortfalls.expectations import (
     is_confined,
     observed_minutes,
     sent_to,
+    tasks_of,
 )
 from ingest.insights.findings.shortfalls.lost_successes import loss_rules
-from ingest.insights.findings.shortfalls.shortfall import Shortfall
+from ingest.insights.findings.shortfalls.rates import mean_rate
+from ingest.insights.findings.shortfalls.shortfall import Shortfall, added_unrouted, is_about
 from ingest.insights.findings.shortfalls.thresholds import (
-    BASELINE_MINUTES,
     BURST_MINUTES,
     BUSY_RATE,
     MIN_RATE_CALLS,
@@ -36,6 +37,9 @@ from ingest.insights.findings.shortfalls.thresholds import (
 from ingest.insights.findings.suppression import SuppressionRule
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_MINUTE
+
+#: Yields the reasons why the uploads of a shortfall may be incomplete.
+UploadRules = Callable[[Shortfall], Iterable[SuppressionRule]]
 
 #: Per check, because each takes several queries. The other falls wait for the next one.
 _MAX_PRECEDENTS: Final = 5
@@ -94,7 +98,7 @@ class ScreeningContext:
 
     counts: WorkCounts
     links: Mapping[str, str]  #: the service behind each address
-    may_be_delayed: Callable[[str], bool]
+    upload_rules: UploadRules
     precedents: PrecedentCache
     ended_ms: Mapping[str, int]  #: of the last shortfall of each work, and of each service
 
@@ -115,11 +119,12 @@ class Screening:
         work = self.shortfall.work
         if self.onset.minutes < BURST_MINUTES:
             yield SuppressionRule.BURST
+        if work.is_unknown_task:  # its workers have reported each loss
+            return
         if not self._has_faded:
             yield from self._loss_rules
-        rests_on_silence = not self.series.errors
-        if rests_on_silence and not self.shortfall.is_running and self.context.may_be_delayed(work.service):
-            yield SuppressionRule.UPLOADS_DELAYED
+        if not self.series.errors:  # the only evidence is what has not arrived
+            yield from self.context.upload_rules(self.shortfall)
         if work.basis is Basis.STATUSES:
             yield from self._status_rules()
         elif work.basis is Basis.SENT:
@@ -143,6 +148,8 @@ class Screening:
     def _queue_rules(self) -> Iterator[SuppressionRule]:
         if self.shortfall.has_busy_workers:
             yield SuppressionRule.WORKERS_BUSY
+        if self._runs_its_part():
+            yield SuppressionRule.OTHER_CONSUMER
         if not self.shortfall.is_running:  # workers that are stopped every night leave their tasks for the morning
             yield from self._earlier_day_rules()
 
@@ -162,8 +169,6 @@ class Screening:
             yield SuppressionRule.QUIET_WORK
         if shortfall.work.handler is not None and not self._is_sudden_stop:
             yield SuppressionRule.HANDLER_NOT_STOPPED
-        if self._minutes > BASELINE_MINUTES and shortfall.share < 1 - TRICKLE_SHARE:
-            yield SuppressionRule.DAILY_CYCLE
 
     def _other_trouble_rules(self) -> Iterator[SuppressionRule]:
         """Yield the rules by which a fall of the rate is a part of trouble that has better evidence."""
@@ -209,6 +214,20 @@ class Screening:
             return work.handler is None and not self._is_sudden_stop
         return True
 
+    def _runs_its_part(self) -> bool:
+        """Return whether only other consumers have lost tasks. Two regions may use one queue name on two brokers."""
+        work, counts = self.shortfall.work, self.context.counts
+        own = tasks_of(counts, work, counts.services[work.service].consumed)
+        others = self.series.succeeded - own
+        if not others.any():
+            return False
+
+        def lost_share(ran: F64) -> float:
+            before = mean_rate(ran, self._observed, self.onset.baseline)
+            return 1 - mean_rate(ran, self._observed, slice(self.onset.step + 1, None)) / before if before else 0.0
+
+        return lost_share(own) < lost_share(others) / 2
+
     def _have_senders_ended(self) -> bool:
         """Return whether most of the missing calls came from programs that no longer run, such as a batch.
 
@@ -253,5 +272,10 @@ class Screening:
 
     @property
     def _is_unrouted(self) -> bool:
-        """Given time, the requests of a crawler add up to any number."""
-        return self.shortfall.is_unrouted and self._minutes <= RATE_MINUTES
+        """Given time, the requests of a crawler add up to any number, so the first minutes must fit too."""
+        shortfall, counts = self.shortfall, self.context.counts
+        if not shortfall.is_unrouted or self._minutes <= RATE_MINUTES:
+            return shortfall.is_unrouted
+        step = counts.step_at(shortfall.since_ms)
+        at_first = added_unrouted(counts, shortfall.work, step, step + RATE_MINUTES)
+        return is_about(at_first, shortfall.usual_rate * RATE_MINUTES)

@@ -17,6 +17,7 @@ from ingest.insights.findings.shortfalls.expectations import (
     observed_minutes,
     sent_to,
     series_of,
+    server_callers,
 )
 from ingest.insights.findings.shortfalls.thresholds import (
     BUSY_RATE,
@@ -27,6 +28,8 @@ from ingest.insights.findings.shortfalls.thresholds import (
     STOPPED_SHARE,
     UNOBSERVED_MS,
 )
+from ingest.profiles.calls import LABEL_TASK, Handler
+from ingest.profiles.outcomes import is_ambiguous, serves_other_callers
 from ingest.time_units import MS_PER_MINUTE
 
 _MAX_NAMED_CALLERS: Final = 3
@@ -55,8 +58,10 @@ class Shortfall(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     status: str = ""  #: of most errors lately
     unrouted: int = 0  #: additional requests that matched no route
     senders: dict[str, int] = {}  #: what each profiled caller or producer has sent
+    revoked: int = 0  #: tasks that had expired or were revoked
     callers: tuple[str, ...] = ()  #: the titles of the handlers that got most of a server's errors
     unnamed_callers: int = 0
+    serves_others: bool = False  #: the server works for other routes or tasks, so it is not to blame
     is_running: bool = True
     utilization: float | None = None  #: of the service's task workers
 
@@ -83,6 +88,8 @@ class Shortfall(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         """
         if not self.has_stopped or self.usual_rate < BUSY_RATE:
             return False
+        if self.work.is_unknown_task:  # unlike tasks that wait, these are lost for good
+            return True
         if self.work.basis is Basis.SENT:
             return self.is_idle and self.work.handler is None and self.work.former_queue == ""
         return self.work.basis is Basis.STATUSES and self.status in _SEVERE_STATUSES
@@ -90,17 +97,23 @@ class Shortfall(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def is_undelivered(self) -> bool:
         """Whether profiled services have sent most of the calls that are missing from a rate."""
-        return self.work.handler is None and 2 * sum(self.senders.values()) >= self.expected + self.succeeded
+        due = sum(self.senders.values()) - self.revoked
+        return self.work.handler is None and 2 * due >= self.expected + self.succeeded
 
     @property
     def is_unrouted(self) -> bool:
         """Whether the requests that a route has lost now match no route."""
-        return self.has_stopped and 0.7 * self.expected <= self.unrouted <= 1.5 * self.expected
+        return self.has_stopped and is_about(self.unrouted, self.expected)
 
     @property
     def is_idle(self) -> bool:
         """Whether the service's task workers run, and have little to do."""
         return self.is_running and self.utilization is not None and self.utilization < IDLE_UTILIZATION
+
+
+def is_about(requests: float, expected: float) -> bool:
+    """Return whether a number of requests could be those that were expected elsewhere."""
+    return 0.7 * expected <= requests <= 1.5 * expected
 
 
 def measured(shortfall: Shortfall, counts: WorkCounts, links: Mapping[str, str]) -> Shortfall:
@@ -115,11 +128,22 @@ def measured(shortfall: Shortfall, counts: WorkCounts, links: Mapping[str, str])
     if not len(excess) or excess.max() <= 0:
         return shortfall
     last = step + int(excess.argmax()) + 1
-    if work.basis is Basis.SENT and not series.succeeded[last:].any():  # tasks keep waiting
+    tasks_keep_waiting = work.basis is Basis.SENT and not work.is_unknown_task
+    if tasks_keep_waiting and not series.succeeded[last:].any():
         last = len(expected)
     senders = {} if work.server else sent_to(counts, work, links)
     status = main_error(series, max(step, last - NEAR_MINUTES)) or shortfall.status
     callers = affected_callers(counts, work, status, slice(step, last))
+    revoked = counts.total(
+        row
+        for (_, task), row in counts.services[work.service].revoked.items()
+        if work.includes(Handler(LABEL_TASK, task))
+    )
+    serves_others = False
+    if work.server is not None and is_ambiguous(status):
+        error_share = 1 - float(series.succeeded[step:last].sum() / expected[step:last].sum())
+        others = server_callers(counts, work.service, work.server, slice(max(step + 1, last - NEAR_MINUTES), last))
+        serves_others = serves_other_callers(others, error_share)
     return replace(
         shortfall,
         last_ms=min(counts.start_ms + last * MS_PER_MINUTE, counts.end_ms),
@@ -131,6 +155,8 @@ def measured(shortfall: Shortfall, counts: WorkCounts, links: Mapping[str, str])
         senders={name: round(row[step:last].sum()) for name, row in senders.items()},
         callers=tuple(handler.title for handler in callers[:_MAX_NAMED_CALLERS]),
         unnamed_callers=len(callers[_MAX_NAMED_CALLERS:]),
+        revoked=round(revoked[step:last].sum()),
+        serves_others=serves_others,
         is_running=counts.is_running(work.service),
         utilization=counts.utilization(work.service),
     )

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from ingest.insights.findings.shortfalls.comparison import find_onset
+from ingest.insights.findings.shortfalls.comparison import find_discard_onset, find_onset
 from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.earlier_days import HistoryReader, Precedent
 from ingest.insights.findings.shortfalls.expectations import (
@@ -19,14 +19,20 @@ from ingest.insights.findings.shortfalls.expectations import (
     observed_minutes,
     series_of,
 )
-from ingest.insights.findings.shortfalls.screening import PastFall, PrecedentCache, Screening, ScreeningContext
+from ingest.insights.findings.shortfalls.screening import (
+    PastFall,
+    PrecedentCache,
+    Screening,
+    ScreeningContext,
+    UploadRules,
+)
 from ingest.insights.findings.shortfalls.shortfall import Shortfall, measured, succeeds_again
 from ingest.insights.findings.shortfalls.thresholds import (
     MAX_LOWER_RATE_MS,
     MAX_SHORTFALL_MS,
     UNOBSERVED_MS,
 )
-from ingest.insights.findings.suppression import first_rule
+from ingest.insights.findings.suppression import SuppressionRule, first_rule
 from ingest.insights.findings.thresholds import MIN_BAD_CALLS
 from ingest.time_units import MS_PER_MINUTE
 
@@ -52,19 +58,22 @@ def track_shortfalls(
     counts: WorkCounts,
     history: HistoryReader,
     links: Mapping[str, str],
-    may_be_delayed: Callable[[str], bool],
-) -> ShortfallState:
-    """Return the next state. ``counts`` has steps of a minute, and ``links`` the service behind each address."""
+    upload_rules: UploadRules,
+) -> tuple[ShortfallState, list[tuple[Shortfall, SuppressionRule]]]:
+    """Return the next state, and the new shortfalls that a rule suppresses.
+
+    ``counts`` has steps of a minute, and ``links`` the service behind each address.
+    """
     falls = {key: fall for key, fall in last.falls.items() if fall.since_ms >= counts.start_ms}
     ended_ms = {key: time_ms for key, time_ms in last.ended_ms.items() if time_ms >= counts.start_ms}
-    shortfalls = []
+    shortfalls, suppressed = [], []
     for known in last.shortfalls:
         shortfall = measured(known, counts, links)
         if succeeds_again(counts, known) or _has_expired(shortfall, counts.end_ms):
             ended_ms[known.work.key] = ended_ms[known.work.service] = counts.end_ms
         else:
             shortfalls.append(shortfall)
-    context = ScreeningContext(counts, links, may_be_delayed, PrecedentCache(history, falls, counts.end_ms), ended_ms)
+    context = ScreeningContext(counts, links, upload_rules, PrecedentCache(history, falls, counts.end_ms), ended_ms)
     for service in sorted(counts.services):
         for _, family in groupby(list_work(counts, service), lambda work: work.family):
             found = []
@@ -75,8 +84,10 @@ def track_shortfalls(
                 rule = first_rule(screening.rules())
                 if rule is None:
                     found.append(replace(screening.shortfall, is_unusual=screening.precedent is Precedent.UNUSUAL))
+                else:
+                    suppressed.append((screening.shortfall, rule))
             shortfalls += _whole_or_parts(found, shortfalls)
-    return ShortfallState(tuple(shortfalls), falls, ended_ms)
+    return ShortfallState(tuple(shortfalls), falls, ended_ms), suppressed
 
 
 def _has_expired(shortfall: Shortfall, now_ms: int) -> bool:
@@ -98,7 +109,8 @@ def _find_candidate(context: ScreeningContext, work: Work, reported: Sequence[Sh
     if _is_covered(work, reported):
         return None
     counts, series = context.counts, series_of(context.counts, work)
-    onset = find_onset(series, observed_minutes(counts, work))
+    find = find_discard_onset if work.is_unknown_task else find_onset
+    onset = find(series, observed_minutes(counts, work))
     if onset is None:
         return None
     step = onset.step

@@ -10,6 +10,7 @@ from ingest.insights.findings.shortfalls.expectations import Basis
 from ingest.insights.findings.shortfalls.jobs import WatchedJob
 from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.shortfalls.thresholds import STOPPED_SHARE
+from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import StatusClass, blames_server, class_of
 from ingest.text.process_state_lines import every
@@ -28,7 +29,7 @@ def shortfall_finding(shortfall: Shortfall) -> Finding:
     if server := work.server:
         kind, title = SymptomKind.UNAVAILABLE, f"calls to {server.title}"
         change = f"{missing} of {expected} {'failed' if class_of(status) is StatusClass.FAILED else 'rejected'}"
-        blamed = server if blames_server(status) else None
+        blamed = server if blames_server(status) and not shortfall.serves_others else None
         cause = Cause(reason=status, server=blamed, destination=server.destination, release=shortfall.release)
         note = _of_server(shortfall)
     elif work.basis is Basis.STATUSES:
@@ -63,6 +64,14 @@ def shortfall_finding(shortfall: Shortfall) -> Finding:
     return _finding(condition, work.key, work.service, work.handler, (title, change), path, shortfall.since_ms)
 
 
+def suppressed_change(finding: Finding, rule: SuppressionRule) -> SuppressedChange:
+    """Return what is listed in place of a finding that a rule suppresses."""
+    text = ", ".join(filter(None, (finding.title, finding.change, finding.cause)))
+    return SuppressedChange(
+        service=finding.service, subject=finding.subject, text=text, rules=(rule.name,), since_ms=finding.since_ms
+    )
+
+
 def job_finding(job: WatchedJob) -> Finding:
     """Return the finding of an overdue job."""
     note = f"It ran {every(job.interval_ms)}, and the last run that finished began at {_time(job.started_ms)}."
@@ -71,7 +80,15 @@ def job_finding(job: WatchedJob) -> Finding:
         job.service, job.started_ms - 10 * job.interval_ms, **({"tab": "runs"} if job.is_script else {})
     )
     handler, row = Handler(LABEL_TASK, job.name), (job.name, "two or more runs missing")
-    return _finding(condition, f"job\0{job.service}\0{job.name}", job.service, handler, row, path, job.missed_ms)
+    return _finding(
+        condition,
+        f"job\0{job.service}\0{job.name}",
+        job.service,
+        handler,
+        row,
+        path,
+        job.missed_ms or job.unconfirmed_ms,
+    )
 
 
 def _finding(
@@ -122,7 +139,15 @@ def _of_server(shortfall: Shortfall) -> Note:
 
 
 def _of_queue(shortfall: Shortfall) -> Note:
-    workers = "are alive and idle" if shortfall.is_idle else "are alive" if shortfall.is_running else "report nothing"
+    if shortfall.work.is_unknown_task:
+        senders = _note(" They were sent by {}.", _senders(shortfall)) if _senders(shortfall) else ()
+        return *_note("The workers know no task of this name, and discard its messages."), *senders
+    if shortfall.is_idle:
+        workers = "are alive and idle"
+    elif shortfall.is_running:
+        workers = "are alive"
+    else:
+        workers = "report nothing"
     former = _note(", and went to {} before", shortfall.work.former_queue) if shortfall.work.former_queue else ()
     return *_note("They were sent by {}", _senders(shortfall)), *former, *_note(f". The workers {workers}.")
 

@@ -19,7 +19,7 @@ def test_each_outage_is_announced_once_with_its_line_and_its_victims(tenant: str
     assert list(violations(tenant, [message for tick in ticks for message in tick.messages])) == []
     texts = [message.payload["text"] for tick in ticks for message in tick.messages]
     assert sum("wait for a database connection" in text for text in texts) == (tenant == "south")
-    assert sum("deaths in release 1.1" in text for text in texts) == (2 if tenant == "south" else 0)
+    assert sum("deaths in release 1.1" in text for text in texts) == (3 if tenant == "south" else 0)
     announced = [incident.services for incident in ticks[-1].incidents if incident.fired_ms]
     assert sorted((culprit, *sorted(victims)) for culprit, *victims in announced) == sorted(
         (scenario.service, *scenario.affected) for scenario in SCENARIOS if scenario.tenant == tenant

@@ -163,3 +163,28 @@ def test_whatever_the_findings_each_symptom_has_one_incident_and_each_opening_on
         labels = fired
     assert labels
     assert all(incident.closed_ms for incident in incidents)
+
+
+def test_a_slow_route_does_not_hide_the_failures_of_another() -> None:
+    failing = rise("shop", "/returns", 9, release="2", measure=Measure.FAILURES, before=0.0, after=0.25)
+
+    opening, _ = chat_texts([rise("shop", "/orders", 9, release="2"), failing], "chat.example")
+
+    assert opening.startswith("shop is slow and failing since")
+    assert opening.endswith("It also affects 1 other route. GET /returns 0 % → 25 % failed.")
+
+
+def test_services_that_break_one_after_another_are_all_named_in_a_few_messages() -> None:
+    failures = {"measure": Measure.FAILURES, "before": 0.0, "after": 1.0, "is_severe": True, "calls": "10.0.0.1:80"}
+    callers = [f"caller{number:02}" for number in range(16)]
+
+    def findings(minute: int) -> list[Finding]:
+        broken = (rise(name, "/", minute, **failures) for name in callers[:minute])
+        return [outage(FindingKind.DOWN, "inventory"), *broken]
+
+    *firing, _closing = (
+        plain(as_alert(sent).summary)
+        for _, sent in notifications((at(minute), findings(minute)) for minute in range(30))
+    )
+    assert all(name in firing[-1] for name in callers)
+    assert len(firing) == 8

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from ingest.insights.findings.shortfalls.wording import shortfall_finding
+from ingest.insights.findings.suppression import SuppressionRule
 from tests.support.shortfalls.faults import FAULTS, faulty_fleet, minutes_to_report
 from tests.support.shortfalls.fleet import DAY, HOUR, WEEK, Fleet
 from tests.support.shortfalls.harmless import HarmlessFleet
@@ -101,6 +102,23 @@ def queue_that_is_drained_now_and_then(fleet: Fleet) -> None:
     fleet.consume("shop", "mail", "mail", sent, 500 * (fleet.minutes % 25 > 7))
 
 
+def batch_for_later(fleet: Fleet) -> None:
+    sent = fleet.arrivals(20 * fleet.during(0, ONSET - 20) + 40 * fleet.during(ONSET))
+    fleet.consume("shop", "mail", "mail", fleet.send_delayed("shop", "mail", "mail", sent, minutes=20), 500)
+
+
+def tasks_that_are_revoked(fleet: Fleet) -> None:
+    fleet.send("shop", "mail", "mail", sent := fleet.arrivals(20))
+    fleet.discard("shop", "mail", "mail", revoked := sent * fleet.during(ONSET, 10).astype(int), "revoked")
+    fleet.consume("shop", "mail", "mail", sent - revoked, 500)
+
+
+def new_task_in_a_rolling_deploy(fleet: Fleet) -> None:
+    fleet.send("shop", "mail", "mail", sent := fleet.arrivals(20 * fleet.during(ONSET)))
+    fleet.discard("shop", "mail", "mail", unknown := sent * fleet.during(ONSET, 3).astype(int), "unknown")
+    fleet.consume("shop", "mail", "mail", sent - unknown, 500)
+
+
 def consumer_without_a_profiler(fleet: Fleet) -> None:
     fleet.send("shop", "mail", "mail", fleet.arrivals(20 * fleet.during(ONSET)))
 
@@ -134,6 +152,7 @@ def dusk(fleet: Fleet) -> None:
     [
         *(crawler, retries_that_succeed, large_batch, queue_that_is_drained_now_and_then, consumer_without_a_profiler),
         *(route_that_is_gone, return_to_an_older_profiler, scaling_to_zero, end_of_a_batch, dusk),
+        *(batch_for_later, tasks_that_are_revoked, new_task_in_a_rolling_deploy),
         *(retries_during_a_lull, retries_after_a_burst, password_guessing_during_a_lull, pause_of_a_quiet_service),
     ],
 )
@@ -152,6 +171,36 @@ def test_a_route_that_a_deploy_removes_is_reported_only_if_its_clients_stay(unro
     fleet.serve("shop", "GET [no route]", unrouted * fleet.during(onset), "HTTP 404")
 
     assert ["GET /old, 0 calls" in text and "no route" in text for text in texts(fleet, onset)] == [True] * expected
+    assert (SuppressionRule.DEPLOYED in fleet.applied_rules) == (not expected)
+
+
+@pytest.mark.parametrize("first_check", [0, 14, 40])
+def test_a_renamed_route_is_reported_however_late_the_check_comes(first_check: int) -> None:
+    fleet = shop(3 * HOUR, restarts=(ONSET,))
+    fleet.serve("shop", "GET /", fleet.arrivals(15))
+    fleet.serve("shop", "GET /cart", fleet.arrivals(30 * fleet.during(0, ONSET)))
+    fleet.serve("shop", "GET [no route]", fleet.arrivals(30 * fleet.during(ONSET)), "HTTP 404")
+
+    assert ["GET /cart, 0 calls" in text for text in texts(fleet, ONSET + first_check)] == [True]
+
+
+@pytest.mark.parametrize("minutes", [0, 5, 30])
+def test_delayed_tasks_are_missed_from_when_they_are_due(minutes: int) -> None:
+    fleet = shop()
+    due = fleet.send_delayed("shop", "mail", "mail", fleet.arrivals(20), minutes)
+    fleet.consume("shop", "mail", "mail", due, 500 * fleet.during(0, ONSET))
+
+    assert [f"queue mail, 0 of {due[ONSET : ONSET + 4].sum()} tasks ran" in text for text in texts(fleet)] == [True]
+
+
+def test_of_two_regions_with_one_queue_name_only_the_one_that_stops_is_reported() -> None:
+    fleet = Fleet(2 * HOUR)
+    for region, capacity in (("east", 500), ("west", 500 * fleet.during(0, ONSET))):
+        fleet.run(region)
+        fleet.send(region, "mail", "celery", sent := fleet.arrivals(50))
+        fleet.consume(region, "mail", "celery", sent, capacity)
+
+    assert [text.split()[0] for text in texts(fleet)] == ["west"]
 
 
 @pytest.mark.parametrize(("load_last_week", "expected"), [(1, 1), (0, 0)])

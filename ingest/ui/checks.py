@@ -1,0 +1,23 @@
+"""The service page's tab with its checks, and with the changes that they have not reported."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ingest.ui.figures import as_datetime
+from ingest.ui.service_scope import ServiceScope
+from ingest.wiring.incidents import get_check_status
+
+
+def checks_tab(scope: ServiceScope) -> dict[str, Any]:
+    """Return the context of ``service/checks.html``, for a page of one tenant."""
+    status = get_check_status(scope.page.tenants[0], scope.service.name)
+    return {
+        "lacks_receiver": status["lacks_receiver"],
+        "receivers_address": scope.page.link("/alerts", {}),
+        "checks": [check | {"succeeded": as_datetime(check["succeeded_ms"] or 0)} for check in status["checks"]],
+        "unreported": [
+            change | {"since": as_datetime(change["since_ms"]), "last": as_datetime(change["last_ms"])}
+            for change in status["unreported"]
+        ],
+    }
