@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from ingest.insights.findings.checks import CHECKS, Check, Lane
+from ingest.insights.findings.shortfalls.check import JobsState
 from ingest.insights.findings.state import CheckKey, FindingsState
 from ingest.insights.findings.suppression import SUPPRESSED_RETENTION_MS, SuppressionRule
 from ingest.insights.incidents.incident import Incident
@@ -21,10 +22,11 @@ def check_status(
     """Describe a service's checks, and the changes that caused no message. ``silenced`` has ids of incidents."""
     own = (incident for incident in incidents if service in incident.services)
     unreported = [*_suppressed_changes(service, state, now_ms), *_unsent_incidents(own, silenced, now_ms)]
+    checks = [_check(check, service, state) for check in CHECKS if check.finds]
     return {
         "service": service,
-        "has_profiles": service in state.services,
-        "checks": [_check(check, service, state) for check in CHECKS if check.finds],
+        "has_profiles": any(check["has_data"] for check in checks),
+        "checks": checks,
         "unreported": sorted(unreported, key=lambda change: -change["last_ms"]),
     }
 
@@ -33,11 +35,14 @@ def _check(check: Check, service: str, state: FindingsState) -> Document:
     sent = state.services.get(service)
     has_own_row = check.needs is not None and check.is_per_service
     row = state.row(CheckKey(check.name, service if has_own_row else ""))
+    has_data = sent is not None and (check.needs is None or bool(check.needs(sent)))
+    if isinstance(row.result.state, JobsState):  # a nightly job has no recent profiles
+        has_data = any(job.service == service for job in row.result.state.jobs)
     return {
         "name": check.name,
         "finds": check.finds,
         "can_notify": check.lane is not Lane.BACKGROUND,
-        "has_data": sent is not None and (check.needs is None or bool(check.needs(sent))),
+        "has_data": has_data,
         "succeeded_ms": row.succeeded_ms or None,
         "problem": row.problem,
     }
