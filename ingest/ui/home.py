@@ -114,7 +114,9 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
     kind = FINDING_LABELS[one.kind]
-    if one.is_failing:
+    if one.is_unconfirmed:
+        kind = "silent"
+    elif one.is_failing:
         kind = "down" if one.kind is FindingKind.DOWN else "failing"
     since = as_datetime(one.since_ms)
     return {
