@@ -68,7 +68,7 @@ def test_the_first_screen_shows_the_worst_services_with_their_findings(open_page
     page = open_page(port=incident[0].port, size=(1440, 900))
     page.goto("/")
     expect(page.locator(".incident .finding")).to_have_count(FINDINGS)
-    expect(page.locator("#services tbody th").first).to_have_text("shop")
+    expect(page.locator("#services tbody th a").first).to_have_text("shop")
     expect(page.locator(".finding-cause").first).to_have_text("pay (views.py:20): recv, on host web-2")
     for rank in range(3):
         expect(page.locator(".incident").nth(rank)).to_be_in_viewport(ratio=1)

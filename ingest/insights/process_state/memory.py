@@ -59,7 +59,8 @@ def read_peak(reader: ProcessStateReader, sel: Selection, kind: ProfileType) -> 
     if not sample_labels:
         return _largest_row(reader, sel)
     # An upload is stored as one row per route or thread, possibly on different ingesters, so the rows are added here.
-    names = process_label_names(reader.value(reader.querier.label_names(sel)), sample_labels)
+    all_names = reader.value(reader.querier.label_names(sel))
+    names = process_label_names(all_names, sample_labels)
     peaks = []
     for start_ms in range(sel.start_ms, sel.end_ms + 1, _PEAK_WINDOW_MS):
         window = replace(sel, start_ms=start_ms, end_ms=min(sel.end_ms, start_ms + _PEAK_WINDOW_MS - 1))
