@@ -13,7 +13,7 @@ from ingest.profiles.process_state import DEATHS, HEARTBEATS, RUNNING_CALLS, RUN
 
 CPU_TIME: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 WALL_TIME: Final = ProfileType("wall", "wall", "nanoseconds", "wall", "nanoseconds")
-#: Sampled CPU time beyond the measured time of its upload, see :mod:`ingest.insights.calls.estimates`.
+#: Sampled CPU time beyond the measured time of its upload, see :mod:`ingest.profiles.cpu_estimate`.
 CPU_SURPLUS: Final = ProfileType("sampling_surplus", "surplus", "nanoseconds", "", "")
 CALLS: Final = ProfileType("calls", "calls", "count", "", "")
 #: Wall time of the completed calls.
