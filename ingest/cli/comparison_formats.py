@@ -72,7 +72,8 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
 
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
-    is_open = result["verdict"] in ("unsure", "load") or result.get("not_compared")
+    has_open_handlers = result.get("not_compared") or result.get("discounted")
+    is_open = result["verdict"] in ("unsure", "load") or has_open_handlers
     passed = "❔" if is_open else "⚠️" if result["verdict"] == "slower" else "✅"
     mark = "❌" if limit.exceeded(result) else passed
     first, *others = result.get("lines") or [result["sentence"]]
@@ -81,7 +82,7 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     for text in filter(None, (*others, result.get("upgrade_sentence"))):
         lines += ["", _code(text)]
     for text in _remarks(result):
-        lines += ["", _code(text) if result.get("not_compared") else printable(text)]
+        lines += ["", _code(text) if has_open_handlers else printable(text)]
     if handlers := result.get("handlers", [])[:_MAX_ROWS]:
         head, costs = _costs(handlers)
         lines += ["", f"| route or task | {' | '.join(head)} |", f"| --- |{' ---: |' * len(head)}"]

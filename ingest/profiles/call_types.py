@@ -46,6 +46,9 @@ TASK_EVENTS: Final = ProfileType("task_events", "events", "count", "", "")
 #: The calls whose time in a queue is known, and that time.
 QUEUED_CALLS: Final = ProfileType("call_queue", "queued", "count", "", "")
 QUEUE_TIME: Final = ProfileType("call_queue", "wait", "nanoseconds", "", "")
+#: The event streams that have sent their first bytes, and the time until then.
+STARTED_STREAMS: Final = ProfileType("call_first_bytes", "streams", "count", "", "")
+FIRST_BYTE_TIME: Final = ProfileType("call_first_bytes", "first_byte", "nanoseconds", "", "")
 #: Samples of long calls are sent at once, with ``call_state="running"``. When the call ends, they are sent again as
 #: these types. The cost of the finished calls is therefore the usual type without that label, plus its backlog.
 BACKLOG_WALL: Final = ProfileType("call_backlog", "backlog_wall", "nanoseconds", "", "")
@@ -77,6 +80,7 @@ MAIN_COUNTS: Final = (
     TASKS_SENT,
     TASK_EVENTS,
     QUEUE_TIME,
+    FIRST_BYTE_TIME,
     BACKLOG_WALL,
     CPU_SURPLUS,
     STALL_TIME,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
@@ -16,7 +15,7 @@ from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.cpu_estimate import BETWEEN_SAMPLES, NOT_SAMPLED, SURPLUS, SampledTime
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
-from ingest.profiles.labels.selector import MAX_REGEX_CHARS, Matcher
+from ingest.profiles.labels.selector import none_of
 from ingest.profiles.libraries import UNKNOWN
 from ingest.querier.types import Selection
 from ingest.storage.parts.costs import KEYS, SCHEMA, VALUES, Costs, added, narrowed
@@ -59,15 +58,7 @@ def estimated_costs(read: Callable[[Selection, CostFilter], Costs], sel: Selecti
 
 
 def leaving_out(sel: Selection, services: Collection[str]) -> Selection:
-    """Return the selection without some services. Both the number and the length of matchers are limited."""
-    patterns: list[str] = []
-    for name in map(re.escape, sorted(services)):
-        if patterns and len(patterns[-1]) + len(name) < MAX_REGEX_CHARS:
-            patterns[-1] += f"|{name}"
-        else:
-            patterns.append(name)
-    more = (Matcher(LABEL_PRIVATE_SERVICE_NAME, "!~", pattern) for pattern in patterns)
-    return replace(sel, matchers=(*sel.matchers, *more))
+    return replace(sel, matchers=(*sel.matchers, *none_of(LABEL_PRIVATE_SERVICE_NAME, services)))
 
 
 def _by_service(table: Costs) -> Counter[str]:

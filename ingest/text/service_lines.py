@@ -134,6 +134,7 @@ def _figures(calls: _Document, baseline: _Document | None) -> str:
             "mean": _duration(side["duration_ns"]),
             "p95": _duration(side["p95_ns"]),
             **({} if calls.get("queue_ns") is None else {"in the queue": _duration(side["queue_ns"])}),
+            **({} if calls.get("first_byte_ns") is None else {"first byte": _duration(side["first_byte_ns"])}),
             "failed": _UNKNOWN if rate is None else _percent(rate),
             "queries": _UNKNOWN if queries is None else _number(queries),
         }

@@ -108,7 +108,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 def _slowdowns(now: CallSummary, before: CallSummary) -> dict[str, str]:
     """Return the factor of each time that has multiplied. p99 is left out, because a single call can set it."""
     times = {"p50": (now.median_ns, before.median_ns), "p95": (now.p95_ns, before.p95_ns)}
-    for measure in (Measure.DURATION, Measure.QUEUE_TIME):
+    for measure in measures_of(MeasureKind.DURATION, MeasureKind.DELAY):
         times[MEASURE_TABLE[measure].figure] = now.mean_or_none(measure), before.mean_or_none(measure)
     factors = {name: now_ns / before_ns for name, (now_ns, before_ns) in times.items() if now_ns and before_ns}
     return {name: shown_number(round(factor, 1)) for name, factor in factors.items() if factor >= _MIN_SLOWDOWN}

@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.findings.findings import difference
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
-from ingest.insights.releases.analysis.call_summary import describe_handler
+from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
@@ -118,11 +118,16 @@ def handler_verdicts(
         found = scope.page.reader.log.value(get_comparer().compare_calls(scope.before, scope.now, SMALLEST_CHANGE))
     else:
         stored = verdict.comparison
-        found = CallComparison(stored.handlers, stored.not_compared, stored.why_not_per_call)
+        found = CallComparison(
+            stored.handlers, stored.not_compared, stored.why_not_per_call, discounted=stored.discounted
+        )
     tab = scope.link(tab="releases")
     verdicts = {
         one.handler: {"brief": "not compared", "text": one.reason, "address": tab} for one in found.not_compared
     }
+    for increase in found.discounted:
+        [text] = describe_discounted([increase], str)
+        verdicts[increase.handler] = {"brief": "slower, cause unclear", "text": text, "address": tab}
     verdicts |= {one.handler: _change(scope, one, verdict) for one in found.changes or ()}
     brief = "not compared" if found.changes is None else "no significant change"
     usual = verdicts.get(WHOLE_SERVICE, {"brief": brief, "text": found.problem, "address": tab})

@@ -10,13 +10,14 @@ from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import bucket_frame
 from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 
-SQL, OUTGOING, QUEUE, INCOMING, TASK_SENT, _NOTHING, TASK_EVENT = range(7)
+SQL, OUTGOING, QUEUE, INCOMING, TASK_SENT, _NOTHING, TASK_EVENT, _FIRST_BYTES = range(8)
 #: The kind, the statement or destination, the number that it counts as, and how many of those failed or, of
 #: tasks, are delayed.
 Tally: TypeAlias = tuple[int, str | None, int, int]
 #: One SQL query is just its statement, or None if statements are not sent.
 Operation: TypeAlias = Tally | str | None
 QUEUE_WAIT: Tally = (QUEUE, None, 1, 0)
+FIRST_BYTES_WAIT: Tally = (_FIRST_BYTES, None, 1, 0)
 #: An attempt that counts only with its outcome, such as one to connect.
 ONLY_OUTCOME: Tally = (_NOTHING, None, 0, 0)
 
@@ -44,13 +45,13 @@ def operation_samples(
         return schemas.TASK_EVENTS, {((str(name), "", 0),): [count * len(durations_ns)]}
     if kind == _NOTHING:
         return schemas.DESTINATION_OUTCOMES, {}
-    if kind == QUEUE:
+    if kind in (QUEUE, _FIRST_BYTES):
         buckets: dict[Stack, list[int]] = {}
         for duration_ns in durations_ns:
             values = buckets.setdefault((bucket_frame(duration_ns),), [0, 0])
             values[0] += 1
             values[1] += duration_ns
-        return schemas.CALL_QUEUE, buckets
+        return schemas.CALL_QUEUE if kind == QUEUE else schemas.CALL_FIRST_BYTES, buckets
     schema, file = (schemas.QUERIES, schemas.SQL_FILE) if kind == SQL else (schemas.OUTGOING, schemas.OUTGOING_FILE)
     stack = ((name, file, 0), *stack) if name else stack or (schemas.NO_PYTHON_FRAME,)
     values = [count * len(durations_ns), sum(durations_ns), errors * len(durations_ns)]

@@ -61,6 +61,8 @@ HEARTBEATS = ProfileSchema("heartbeats", (("heartbeats", _COUNT),))
 QUERIES = ProfileSchema("sql", (("queries", _COUNT), ("duration", _NS)))
 OUTGOING = ProfileSchema("outgoing", (("requests", _COUNT), ("duration", _NS), ("errors", _COUNT)))
 CALL_QUEUE = ProfileSchema("call_queue", (("queued", _COUNT), ("wait", _NS)))
+#: The time from the start of a request until its event stream has the first bytes of its body.
+CALL_FIRST_BYTES = ProfileSchema("call_first_bytes", (("streams", _COUNT), ("first_byte", _NS)))
 #: Requests by the checksum of their ``Host`` header.
 CALL_HOSTS = ProfileSchema("call_hosts", (("addressed", _COUNT),))
 #: The only frame is, for example, ``ok``, ``HTTP 403``, ``failed`` or ``HTTP 500 failed: ENOSPC``.

@@ -13,6 +13,7 @@ const MEASURES = [
   ['failure_change', 'failed calls', 'failure_rate', percent], ['query_change', 'queries per call', 'queries', quantity],
   ['outgoing_call_change', 'outgoing calls per call', 'outgoing_calls', quantity], ['sql_time_change', 'SQL time per call', 'sql_ns', time],
   ['outgoing_time_change', 'outgoing time per call', 'outgoing_ns', time], ['queue_time_change', 'time in the queue', 'queue_ns', time],
+  ['first_byte_time_change', 'time to first byte', 'first_byte_ns', time],
   ['duration_change', 'mean duration', 'duration_ns', time], ['cpu_change', 'CPU per call', 'cpu_ns', time],
 ];
 const position = ({ file, line }) => `${file.split('/').pop()}:${line}`;

@@ -15,6 +15,7 @@ const TITLES = new Map(Object.entries({
   'profiler_cost:used': 'Cost of the profiler', 'sampling_surplus:surplus': 'Sampled CPU beyond the measured time',
   'sql:queries': 'SQL queries (count)', 'sql:duration': 'SQL queries (duration)',
   'call_queue:queued': 'Queued calls', 'call_queue:wait': 'Time in the queue',
+  'call_first_bytes:streams': 'Started streams', 'call_first_bytes:first_byte': 'Time to first byte',
   'packages:packages': 'Package versions', 'thread_states:state': 'Thread states of calls',
   'stalls:stalls': 'Event-loop stalls (count)', 'stalls:stall': 'Event-loop stalls (duration)',
   'outgoing:requests': 'Outgoing calls (count)', 'outgoing:duration': 'Outgoing calls (duration)', 'outgoing:errors': 'Failed outgoing calls',

@@ -225,6 +225,7 @@ class CompareResponse(ValuesResponse):
     why_not_per_call = serializers.CharField(help_text="Why CPU time could not be compared per call, if it could not.")
     handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, the worst first.")
     not_compared = UncomparedHandlerResponse(many=True)
+    discounted = UncomparedHandlerResponse(many=True, help_text="Their time at least doubled, but that does not count.")
     scripts = ScriptCostsResponse(many=True, help_text="Up to 50 scripts that have runs on both sides.")
     left = SizeResponse()
     right = SizeResponse()

@@ -21,6 +21,7 @@ class Measure(StrEnum):
     SQL_TIME = "sql_time"
     OUTGOING_TIME = "outgoing_time"
     QUEUE_TIME = "queue_time"
+    FIRST_BYTE_TIME = "first_byte_time"
 
 
 class MeasureKind(Enum):
@@ -31,7 +32,7 @@ class MeasureKind(Enum):
     WAIT = auto()  #: an exactly timed part of the duration
     DURATION = auto()
     CPU = auto()
-    DELAY = auto()  #: a time before the call, which no line of it causes
+    DELAY = auto()  #: a time until a call or its stream begins, which has no stacks of its own
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,6 +152,17 @@ MEASURE_TABLE: Final = {
         change_json_name="queue_time_change",
         phrase="waits {mean} in its queue",
         suffix=" in the queue",
+    ),
+    Measure.FIRST_BYTE_TIME: MeasureInfo(
+        kind=MeasureKind.DELAY,
+        profile_type=call_types.FIRST_BYTE_TIME,
+        base_type=call_types.STARTED_STREAMS,
+        title="Time to first byte",
+        figure="first_byte",
+        json_name="first_byte_ns",
+        change_json_name="first_byte_time_change",
+        phrase="sends its first bytes after {mean}",
+        suffix=" to first byte",
     ),
 }
 

@@ -24,6 +24,7 @@ from ingest.insights.releases.analysis.call_changes import CallComparison, Handl
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.code_lines import PathValues, compared_stacks, path_values
 from ingest.insights.releases.analysis.counted import HandlerCpu
+from ingest.insights.releases.analysis.discounts import with_discounted
 from ingest.insights.releases.analysis.killed_calls import with_killed_calls
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
@@ -54,7 +55,7 @@ from ingest.profiles.calls import (
 from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, none_of
 from ingest.profiles.process_state import is_killed
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.call_sites import CallSite
@@ -105,6 +106,7 @@ class CallComparer:
             for line in side.series
             if line.handler is not None and line.kind is not CallKind.ORDINARY
         }
+        self._outside_service: frozenset[Handler] = frozenset()
         self._measures, self._one_sided = self._comparable_measures()
         self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
 
@@ -115,6 +117,7 @@ class CallComparer:
         if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+        self._outside_service = proposal.outside_service
         proposal = self._with_killed_calls(self._with_runs(proposal))
         stacks = cache(self._stacks)
         read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
@@ -124,6 +127,7 @@ class CallComparer:
         proposal = replace(proposal, comparison=replace(comparison, limits=(*comparison.limits, *notes)))
         comparison = confirmed(proposal, read, self._states, self.stack_ns)
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
+        comparison = with_discounted(comparison, self._handlers, self._sides, self._kinds)
 
         def follow(change: HandlerChange) -> HandlerChange:
             return with_growth(self._without_unsure_lines(change), stacks, lambda: self._packages.upgrades)
@@ -304,8 +308,11 @@ class CallComparer:
         is_chosen = [one == handler for one in self._handlers]
         if not any(is_chosen):
             # All requests, or else all tasks. Idle threads have wall time too, and must be left out.
-            label = min((one.label for one in self._handlers), key=lambda name: name != LABEL_ROUTE)
-            matchers, is_chosen = (Matcher(label, "!=", ""),), [one.label == label for one in self._handlers]
+            inside = [one for one in self._handlers if one not in self._outside_service]
+            label = min((one.label for one in inside), key=lambda name: name != LABEL_ROUTE)
+            left_out = {one.name for one in self._outside_service} - {one.name for one in inside}
+            matchers = (Matcher(label, "!=", ""), *none_of(label, left_out))
+            is_chosen = [one.label == label and one.name not in left_out for one in self._handlers]
         return matchers, is_chosen
 
     def _spread(self, handler: Handler, function: str) -> WorkSpread:

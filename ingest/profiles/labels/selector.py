@@ -82,6 +82,17 @@ def make_matcher(name: str, op: str, value: str) -> Matcher | Rejection:
         return Rejection(Reason.BAD_SELECTOR, str(error))
 
 
+def none_of(name: str, values: Iterable[str]) -> list[Matcher]:
+    """Return matchers that exclude some values of a label: as few as possible, because their number is limited."""
+    patterns: list[str] = []
+    for value in map(re.escape, sorted(values)):
+        if patterns and len(patterns[-1]) + len(value) < MAX_REGEX_CHARS:
+            patterns[-1] += f"|{value}"
+        else:
+            patterns.append(value)
+    return [Matcher(name, "!~", pattern) for pattern in patterns]
+
+
 def select_labels(matchers: Iterable[Matcher], labels: Labels) -> bool:
     """Return whether a series with these labels meets all matchers."""
     values = dict(labels)

@@ -61,7 +61,12 @@ def _hook_response(_profiler: ProcessProfiler, module: Any) -> None:
         if running and (response.status == _SWITCHING_PROTOCOLS or is_event_stream(list(response.headers.items()))):
             running.mark_as_stream()
 
+    def note_chunk(_response: Any, data: Any) -> None:
+        if (running := running_request()) and running.is_stream:
+            running.note_chunk(data)
+
     wrap(module.StreamResponse, "_start", before=note_stream)
+    wrap(module.StreamResponse, "write", before=note_chunk)
 
 
 def _hook_router(_profiler: ProcessProfiler, module: Any) -> None:

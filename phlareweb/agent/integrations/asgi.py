@@ -105,6 +105,8 @@ class _AsgiRequest(RunningRequest):
                     self.mark_as_stream()
             elif message.get("code") == _INTERNAL_ERROR:
                 self.call.fail(f"WebSocket {_INTERNAL_ERROR}")
+        elif self.is_stream and not self.is_websocket:
+            self.note_chunk(message.get("body"))
         try:
             result = await self.server_send(message)
         except OSError:  # how a server reports a closed connection

@@ -5,12 +5,13 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from phlareweb.agent.calls import current_call
+from phlareweb.agent.calls import current_call, now_ns
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.labels import STREAM
 from phlareweb.agent.profiler import ProcessProfiler
+from phlareweb.agent.queries import FIRST_BYTES_WAIT
 from phlareweb.agent.schemas import NO_ROUTE
 from phlareweb.agent.wrapping import wrap
 
@@ -46,11 +47,14 @@ class RunningRequest(CallScope):
         "is_stream",
         "prefix",
         "scope",
+        "waiting_since_ns",
     )
 
     def __init__(self, profiler: ProcessProfiler, method: Any, scope: Any = None) -> None:
         """``scope`` is the WSGI environment or the ASGI scope."""
         self.scope, self.is_stream = scope, False
+        #: When the request began, or 0 once its stream has sent bytes.
+        self.waiting_since_ns = now_ns()
         #: Whether the application has started its response.
         self.has_status = False
         #: The patterns of the mounts that the request has passed.
@@ -80,6 +84,13 @@ class RunningRequest(CallScope):
         if not self.is_stream:
             self.is_stream = True
             self.call.rename((*self.call.pairs, STREAM))
+
+    def note_chunk(self, chunk: object) -> None:
+        """Record the time until a stream's first bytes. Headers are often sent before any work, and do not count."""
+        if self.waiting_since_ns and type(chunk) in (bytes, bytearray, memoryview) and chunk:
+            start_ns, self.waiting_since_ns = self.waiting_since_ns, 0
+            if running_request() is self:  # the time gets the labels of the current call
+                self.profiler.count_query(start_ns, FIRST_BYTES_WAIT)
 
     def continues_in(self, scope: Any) -> bool:
         """Return whether an inner boundary serves this request, as opposed to a sub-request.

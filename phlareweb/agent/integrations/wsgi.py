@@ -118,6 +118,8 @@ class StreamedBody:
             chunk = next(self._chunks)
             if type(chunk) is str:
                 call.fail(INVALID_RESPONSE)
+            elif self._request.is_stream:
+                self._request.note_chunk(chunk)
             call.suspend()
         except BaseException as error:
             try:

@@ -7,6 +7,7 @@ import socket
 import struct
 import subprocess
 import sys
+import time
 from collections import Counter
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
@@ -14,6 +15,7 @@ from http.client import HTTPConnection, HTTPException
 import aiohttp
 import pytest
 
+from tests.integration.agent.programs.outcomes import FIRST_EVENT_SECONDS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment
 from tests.support.cluster.cluster import free_port, wait_for
 
@@ -30,6 +32,7 @@ class Client:
         self.calls: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
         self.statuses: Counter[str] = Counter()  #: of the ordinary requests that did not fail
+        self.first_event_ns: dict[tuple[str, str], int] = {}
 
     def is_served(self) -> bool:
         with socket.socket() as connection:
@@ -54,7 +57,9 @@ class Client:
         self._record(route, "", False)
 
     def leave_events(self, path: str, route: str) -> None:
+        start_ns = time.monotonic_ns()
         self._leave(f"GET {path} HTTP/1.1", b"data: ping")
+        self.first_event_ns[route, "stream"] = time.monotonic_ns() - start_ns
         self._record(route, "stream", False)
 
     def _leave(self, request: str, awaited: bytes) -> None:
@@ -128,3 +133,6 @@ def test_calls_and_failures_agree_with_the_client(receiver: ProfileReceiver, com
     statuses = Counter(sample.functions[0] for sample in receiver.select("outcomes") for _ in range(sample.value))
     assert sum(count for status, count in statuses.items() if "failed" in status) == client.failures.total()
     assert statuses >= client.statuses  # the client does not see the status of the requests that it leaves
+    assert by_route_and_kind(receiver, "streams") == dict.fromkeys(client.first_event_ns, 1)
+    for stream, waited_ns in client.first_event_ns.items():
+        assert 0.99e9 * FIRST_EVENT_SECONDS <= by_route_and_kind(receiver, "first_byte")[stream] <= waited_ns

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from random import Random
 
@@ -32,6 +32,7 @@ _TYPES = {
     "call_durations": (("calls", "count"), _DURATION),
     "call_failures": (("failures", "count"), _DURATION),
     "call_queue": (("queued", "count"), ("wait", "nanoseconds")),
+    "call_first_bytes": (("streams", "count"), ("first_byte", "nanoseconds")),
     "outgoing": (("requests", "count"), _DURATION),
     "sql": (("queries", "count"), _DURATION),
 }
@@ -74,6 +75,8 @@ class View:
     work: tuple[Work, ...]
     kind: str = ""  #: the label ``call_kind``
     queue_ms: float = 0  #: the mean of an exponential distribution
+    #: Likewise. The scoreboard derives its seeds from the `repr`.
+    first_byte_ms: float = field(default=0, repr=False)
 
 
 def serve(
@@ -126,6 +129,9 @@ def serve(
                 records.append(("call_durations", ((f"<= {bound} ns", "", 0),), bool(method), took_ns))
                 if view.queue_ms:
                     records.append(("call_queue", ((route, "", 0),), 1, 1e6 * view.queue_ms * rng.expovariate(1)))
+                if view.first_byte_ms:
+                    waited_ns = 1e6 * view.first_byte_ms * rng.expovariate(1)
+                    records.append(("call_first_bytes", ((route, "", 0),), 1, waited_ns))
                 durations[view.name].append(took_ns)
                 for name, stack, first, second in records:
                     if first:

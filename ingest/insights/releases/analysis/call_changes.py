@@ -71,6 +71,16 @@ class UncomparedHandler(NamedTuple):
     reason: str
 
 
+class DiscountedChange(NamedTuple):
+    """A large increase in a handler's mean that does not count against the release."""
+
+    handler: Handler
+    measure: Measure
+    left_ns: float
+    right_ns: float
+    reason: str = "it may be chance, or confined to a short period or a few instances"
+
+
 class ScriptCosts(NamedTuple):
     """The runs of a script on both sides, whether or not they differ."""
 
@@ -89,3 +99,4 @@ class CallComparison:
     problem: str = ""  #: why ``changes`` is None
     limits: tuple[str, ...] = ()  #: sentences on what could not be judged for the handlers that were compared
     scripts: tuple[ScriptCosts, ...] = ()
+    discounted: tuple[DiscountedChange, ...] = ()

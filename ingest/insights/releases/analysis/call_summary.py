@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange, UncomparedHandler
+from ingest.insights.releases.analysis.call_changes import Cause, DiscountedChange, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.code_lines import IMPORT
 from ingest.insights.releases.analysis.comparison import FunctionCost
 from ingest.insights.releases.analysis.growth import Growth, library_name
@@ -70,6 +70,19 @@ def describe_uncompared(skipped: Iterable[UncomparedHandler], escape: Escape) ->
         by_reason[reason].append(handler)
     for reason, handlers in by_reason.items():
         yield f"Not compared ({reason}): {_listed(handlers, escape)}."
+
+
+def describe_discounted(changes: Sequence[DiscountedChange], escape: Escape) -> Iterator[str]:
+    """Yield one line for each reason why large increases do not count, with the figures of its first increase."""
+    by_reason: dict[str, list[DiscountedChange]] = defaultdict(list)
+    for change in changes:
+        by_reason[change.reason].append(change)
+    for reason, (first, *others) in by_reason.items():
+        now, was = _times(first.right_ns, first.left_ns)
+        subject = escape(first.handler.title) if first.handler.name else "The service"
+        more = f" The same goes for {_listed([other.handler for other in others], escape)}." if others else ""
+        predicate = MEASURE_TABLE[first.measure].phrase.format(mean=now)
+        yield f"{subject} {predicate}, was {was}. That does not count, because {reason}.{more}"
 
 
 def _described(one: HandlerChange) -> list[Measure]:

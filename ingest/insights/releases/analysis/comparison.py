@@ -12,7 +12,12 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.releases.analysis.call_changes import HandlerChange, ScriptCosts, UncomparedHandler
+from ingest.insights.releases.analysis.call_changes import (
+    DiscountedChange,
+    HandlerChange,
+    ScriptCosts,
+    UncomparedHandler,
+)
 from ingest.insights.releases.analysis.causes import causes, is_relocated
 from ingest.insights.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
 from ingest.insights.releases.analysis.function_signs import FunctionSigns, FunctionTotals, function_signs
@@ -133,6 +138,8 @@ class Comparison:
     scripts: tuple[ScriptCosts, ...] = ()
     upgrades: tuple[Upgrade, ...] = ()
     function_upgrade: Upgrade | None = None  #: contains the function of ``memory``, or else the first further cause
+    discounted: tuple[DiscountedChange, ...] = ()
+    has_moved_work: bool = False  #: a function grew, but is no cause because it only took over other work
 
 
 def compare(

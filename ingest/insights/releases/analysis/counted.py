@@ -103,20 +103,23 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
         not_compared=calls.not_compared,
         limits=calls.limits,
         scripts=calls.scripts,
+        discounted=calls.discounted,
     )
     if calls.changes is None and found.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD):
         return found
     cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
     causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
+    moved: list[FunctionChange] = []
     if calls.scripts:  # a server's imports are a small part of its time
-        causes = [cause for cause in causes if not _has_taken_over_imports(cause, source)]
+        moved += [cause for cause in causes if _has_taken_over_imports(cause, source)]
+        causes = [cause for cause in causes if cause not in moved]
     if cpu is not None and calls.changes is not None:
         checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
         causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
     if cpu is not None:
-        causes = [
-            cause for cause in causes if _shows_in_handler(cause, calls) or not _has_moved(cause, found, cpu, source)
-        ]
+        moved += [one for one in causes if not _shows_in_handler(one, calls) and _has_moved(one, found, cpu, source)]
+        causes = [cause for cause in causes if cause not in moved]
+    found = replace(found, has_moved_work=any(one.code_points > 0 for one in moved))
     causes = [_with_module(cause, source) if cause.function in IMPORT_FUNCTIONS else cause for cause in causes]
     code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
     others = [

@@ -31,6 +31,7 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
         "why_not_per_call": found.why_not_per_call,
         "handlers": [handler_document(one) for one in (found.handlers or ())[:MAX_FINDINGS]],
         "not_compared": [{**handler._asdict(), "reason": reason} for handler, reason in found.not_compared],
+        "discounted": [{**one.handler._asdict(), "reason": one.reason} for one in found.discounted],
         "scripts": [
             {**handler._asdict(), "left": _side_document(left), "right": _side_document(right)}
             for handler, left, right in found.scripts[:MAX_FINDINGS]

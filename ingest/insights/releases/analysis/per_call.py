@@ -15,13 +15,13 @@ from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
+from ingest.insights.releases.analysis.host_speed import DurationControls
 from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed, wait_signs
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
     MAJORITY,
-    MAX_HOST_FACTOR,
     MAX_MACHINE_FACTOR,
     MIN_CALLS,
     MIN_CHANGE,
@@ -46,7 +46,7 @@ _COMMON_FALL: Final = (
     "Most routes and tasks take {:.0f} % less CPU time per call; "
     "a faster machine can cause that too, and can hide a small regression."
 )
-_STREAMS: Final = "Streams are judged by their failures only, because their costs depend on how long clients stay."
+_STREAMS: Final = "Streams are judged by their failures{} only, because their costs depend on how long clients stay."
 _NO_OUTCOMES: Final = "Failures and percentiles were not compared, because only one side's profiler sends them."
 
 
@@ -66,6 +66,8 @@ class Proposal:
     duration_factor: float = 1.0
     #: The handlers whose cost depends on the mix of requests, see :mod:`ingest.insights.releases.analysis.mixtures`.
     mixtures: frozenset[Handler] = frozenset()
+    #: The handlers that the change of the whole service does not include, because they have too few calls.
+    outside_service: frozenset[Handler] = frozenset()
 
 
 def propose_changes(
@@ -102,11 +104,33 @@ def propose_changes(
     if (streams := is_compared & is_stream).any():
         sides = left.of(streams), right.of(streams)
         separate += _stream_changes(list(compress(handlers, streams)), *sides, is_replayed[streams])
-        is_compared, stream_limits = is_compared & ~is_stream, (_STREAMS,)
+        has_first_bytes = all(side.total(Measure.FIRST_BYTE_TIME) for side in sides)
+        stream_limits = (_STREAMS.format(" and the time to their first bytes" if has_first_bytes else ""),)
+        is_compared &= ~is_stream
     if not is_compared.any():
         return Proposal(CallComparison(tuple(separate), skipped, limits=stream_limits))
+    is_frequent = is_compared & (np.minimum(left.calls, right.calls) >= MIN_CALLS)
+    points = _handler_points(*warm, is_compared, is_frequent)
+
+    def changes_among(chosen: Mask) -> dict[Handler, HandlerChange]:
+        before, after = (side.of(chosen) for side in warm)
+        sizes = {measure: column[chosen] for measure, column in points.items()}
+        names = list(compress(handlers, chosen))
+        return {
+            one.handler: one
+            for one in _changes(names, before, after, is_replayed[chosen], sizes, smallest_change, kinds)
+        }
+
+    # A few calls can have any cost. So rare handlers are judged beside the frequent ones, but not the reverse.
+    by_handler, rare = changes_among(is_compared), frozenset(compress(handlers, ~is_frequent))
+    of_frequent = by_handler if is_frequent.any() else {}
+    if is_frequent.any() and (is_frequent != is_compared).any():
+        of_frequent = changes_among(is_frequent)
+        by_handler = {
+            name: one for name, one in by_handler.items() if name in rare or name == WHOLE_SERVICE
+        } | of_frequent
+    changes = (*by_handler.values(), *separate)
     handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
-    changes = (*_changes(handlers, left, right, is_replayed[is_compared], smallest_change, kinds), *separate)
     reported = {one.handler for one in changes if Measure.CPU in one.sizes}
     common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
     limits = {
@@ -117,12 +141,13 @@ def propose_changes(
     }
     suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
     comparison = CallComparison(changes, skipped, limits=(*compress(limits, limits.values()), *stream_limits))
-    duration_factor, host_factors = _duration_factors(left, right)
-    hosts = dict(zip(handlers, host_factors.tolist(), strict=True))
+    controls = DurationControls(left, right)
+    hosts = {handler: controls.host_factor(at) for at, handler in enumerate(handlers) if handler in by_handler}
     mixtures = frozenset(one for one in compress(handlers, ~is_replayed[is_compared]) if one.is_mixture)
     if len(mixtures) == len(handlers):
         mixtures |= {WHOLE_SERVICE}
-    return Proposal(comparison, hosts, suspects, duration_factor, mixtures)
+    outside_service = rare if WHOLE_SERVICE in of_frequent else frozenset()
+    return Proposal(comparison, hosts, suspects, controls.median_factor, mixtures, outside_service)
 
 
 def _too_few(before: float, after: float) -> str:
@@ -134,10 +159,10 @@ def _changes(
     left: CallSide,
     right: CallSide,
     is_replayed: Mask,
+    points: Mapping[Measure, F64],
     smallest_change: float,
     kinds: Mapping[Handler, CallKind],
 ) -> Iterator[HandlerChange]:
-    points = {measure: _points(left, right, measure) for measure in Measure}
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
@@ -173,8 +198,9 @@ def _changes(
 def _stream_changes(
     handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask
 ) -> Iterator[HandlerChange]:
-    """Judge streams by their outcomes. All their other measures depend on how long their clients stay."""
-    signs = {measure: mean_signs(left, right, measure, is_replayed) for measure in measures_of(MeasureKind.OUTCOME)}
+    """Judge streams by their outcomes and first bytes. Their other measures depend on how long their clients stay."""
+    measures = (*measures_of(MeasureKind.OUTCOME), Measure.FIRST_BYTE_TIME)
+    signs = {measure: mean_signs(left, right, measure, is_replayed) for measure in measures}
     for at, handler in enumerate(handlers):
         if sizes := {measure: float(_points(left, right, measure)[at]) for measure in signs if signs[measure][at]}:
             yield HandlerChange(handler, left.summary(at), right.summary(at), sizes, {})
@@ -207,10 +233,15 @@ def _suspects(
 
 
 def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
-    """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros."""
+    """Return the same sign for all handlers if most of their durations changed in that direction, otherwise zeros.
+
+    Handlers that changed together excuse each other, so whatever can serve as an excuse counts here too.
+    """
     before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
     sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
-    return np.full_like(signs, sign if (signs == sign).sum() >= max(MIN_HANDLERS, MAJORITY * len(signs)) else 0)
+    has_changed = (signs == sign) | (sign * DurationControls(left, right).proven >= np.log1p(MIN_CHANGE))
+    is_common = (signs == sign).any() and has_changed.sum() >= max(2, MAJORITY * len(signs))
+    return np.full_like(signs, sign * is_common)
 
 
 def _new_handlers(
@@ -241,16 +272,6 @@ def _new_handlers(
             yield HandlerChange(handlers[at], CallSummary(), right.summary(at), sizes, {})
 
 
-def _duration_factors(left: CallSide, right: CallSide) -> tuple[float, F64]:
-    """Return the median factor by which the durations changed: of all handlers, and for each one, of the others."""
-    before, after = left.mean(Measure.DURATION), right.mean(Measure.DURATION)
-    known, of_others = np.flatnonzero((before > 0) & (after > 0)), np.ones(len(before))
-    factors = after[known] / before[known]
-    if len(known) > 1:
-        of_others[known] = np.exp([np.median(np.log(np.delete(factors, at))) for at in range(len(known))])
-    return float(np.median(factors)) if len(known) else 1.0, np.clip(of_others, 1 / MAX_HOST_FACTOR, MAX_HOST_FACTOR)
-
-
 def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:
     """Return the factor by which the CPU time of most handlers changed, as it does with the speed of the machine."""
     before, after = left.mean(Measure.CPU), right.mean(Measure.CPU)
@@ -260,6 +281,30 @@ def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:
     is_known &= is_reference
     change = shared_change(np.log(after[is_known] / before[is_known]), (before * left.calls)[is_known])
     return float(np.exp(change))
+
+
+def _handler_points(left: CallSide, right: CallSide, is_compared: Mask, is_frequent: Mask) -> dict[Measure, F64]:
+    """Return :func:`_points` of the compared handlers, and 0 for the others.
+
+    If a frequent handler's cost has multiplied, the total excludes rare handlers, whose one long call could dwarf it.
+    """
+    compared = left.of(is_compared), right.of(is_compared)
+    points = {measure: np.zeros(len(is_compared)) for measure in Measure}
+    for measure, column in points.items():
+        column[is_compared] = _points(*compared, measure)
+    if not is_frequent.any():
+        return points
+    is_rare = ~is_frequent & (np.maximum(left.calls, right.calls) < MIN_CALLS)
+
+    def without_rare(side: CallSide) -> CallSide:
+        rare_ns = (side.whole or side.steps)[Measure.CPU][:, is_rare].sum()
+        return side.of(is_frequent)._replace(cpu_ns=side.cpu_ns - rare_ns)
+
+    before, after = without_rare(left), without_rare(right)
+    for measure, column in points.items():
+        has_multiplied = after.mean(measure) >= CLEAR_FACTOR * before.mean(measure)
+        column[is_frequent] = np.where(has_multiplied, _points(before, after, measure), column[is_frequent])
+    return points
 
 
 def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:

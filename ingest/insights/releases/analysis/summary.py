@@ -9,6 +9,7 @@ from typing import Final
 from ingest.insights.calls.measures import MeasureKind, measures_of
 from ingest.insights.releases.analysis.call_summary import (
     describe_cost,
+    describe_discounted,
     describe_handler,
     describe_uncompared,
     described_functions,
@@ -59,8 +60,8 @@ def summary_lines(
 ) -> list[str]:
     """Return a line for each route or task that changed, and one for a function that these lines do not explain.
 
-    If nothing changed, the only line says so. If the right side of the comparison is a release, ``release`` is its
-    name. ``escape`` is applied to all names from profiles.
+    If nothing changed, the only line says so. If no change counts, further lines say why. If the right side of the
+    comparison is a release, ``release`` is its name. ``escape`` is applied to all names from profiles.
     """
     resource = _RESOURCES.get(profile_type.sample_type) or escape(profile_type.sample_type)
     lead = upgrade_lead(comparison.function_upgrade, escape)
@@ -74,6 +75,8 @@ def summary_lines(
     if comparison.verdict is ComparisonVerdict.UNSURE:
         return ["There is too little data to compare."]
     if comparison.verdict is ComparisonVerdict.EQUAL:
+        if discounts := _discounts(comparison, escape):
+            return ["No change counts against the code.", *discounts]
         subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
         return [f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."]
     if comparison.verdict is ComparisonVerdict.LOAD:
@@ -120,6 +123,8 @@ def blamed_upgrades(comparison: Comparison) -> set[Upgrade]:
 def caveat(comparison: Comparison, escape: Escape = str) -> str:
     """Return the limitations of the comparison, or "" if it has none."""
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
+    if comparison.verdict is not ComparisonVerdict.EQUAL:  # otherwise the summary has them
+        notes += describe_discounted(comparison.discounted, escape)
     if comparison.verdict is ComparisonVerdict.LOAD:
         notes.insert(0, "Without call counts per route, a handler that got slower as a whole looks the same.")
     return " ".join(notes)
@@ -144,6 +149,13 @@ def functions_named(comparison: Comparison) -> list[str]:
     if first.function in IMPORT_FUNCTIONS:
         return of_lines
     return [*of_lines, first.function, *(first.callers[:1] if first.within is None else [first.within.caller])]
+
+
+def _discounts(comparison: Comparison, escape: Escape) -> list[str]:
+    lines = list(describe_discounted(comparison.discounted, escape))
+    if comparison.has_moved_work:
+        lines.append("Some functions grew, but only took over the work of others.")
+    return lines
 
 
 def _most_shifted(comparison: Comparison) -> FunctionChange:

@@ -95,6 +95,10 @@ FULL_VOTE_SHARE: Final = 0.05
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 #: They are close, so that only a tie leaves a choice: any further bias towards 0 blames a handler for the machine.
 COMMON_QUANTILES: Final = (0.45, 0.55)
+#: A handler's duration shows a busy host only with what it changed beyond this many standard errors.
+CONTROL_ERRORS: Final = 2.0
+#: A host affects handlers unequally by about this difference of logarithms, which caps the weight of a frequent one.
+CONTROL_SPREAD: Final = 0.2
 #: The weighted quantile that represents the handlers that changed least. The minimum itself is too noisy.
 LOW_CHANGE_QUANTILE: Final = 0.1
 #: The changes of handlers differ by this much through noise alone, as a difference of logarithms.

@@ -7,7 +7,13 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.insights.releases.analysis.call_changes import CallComparison, Cause, HandlerChange, UncomparedHandler
+from ingest.insights.releases.analysis.call_changes import (
+    CallComparison,
+    Cause,
+    DiscountedChange,
+    HandlerChange,
+    UncomparedHandler,
+)
 from ingest.insights.releases.analysis.code_lines import (
     PathValues,
     cause_at,
@@ -20,6 +26,7 @@ from ingest.insights.releases.analysis.new_work import WeightReader, WorkSpread,
 from ingest.insights.releases.analysis.per_call import Proposal
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
+    MIN_CALLS,
     MIN_CHANGE,
     MIN_DURATION_NS,
     MIN_UNEVEN_GROWTH_FACTOR,
@@ -39,6 +46,8 @@ _MAX_TRACED: Final = 10
 _TIMES: Final = measures_of(MeasureKind.DURATION, MeasureKind.WAIT)
 _EVEN_RISE: Final = "The CPU time grew across the service; a slower machine can cause that too."
 _UNEXPLAINED: Final = "it lasts much longer, but no line of your code explains that; a busy host can"
+_LIKE_OTHERS: Final = "other routes and tasks slowed down too, as on a busy host"
+_NO_LONGER_WAIT: Final = "no line of your code waits longer than a busy host can explain"
 _BUSY_HOST: Final = (
     "Most routes and tasks last {:.1f} times as long. A busy host can cause that, "
     "so smaller changes in duration were not judged."
@@ -70,7 +79,8 @@ def confirmed(
         return proposal.comparison
     found: list[HandlerChange] = []
     traced, limits, skipped = 0, proposal.comparison.limits, proposal.comparison.not_compared
-    for one in sorted(_worst_first(proposal.comparison.changes), key=lambda one: one.handler == WHOLE_SERVICE):
+    discounted: list[DiscountedChange] = []
+    for one in sorted(_worst_first(proposal.comparison.changes), key=_tracing_order):
         sign, change = one.signs.get(Measure.DURATION, 0), None
         host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
         if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
@@ -83,11 +93,15 @@ def confirmed(
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
             elif change is None and _is_only_much_longer(one, host_factor):
                 skipped = (*skipped, UncomparedHandler(one.handler, _UNEXPLAINED))
+        if sign > 0 and change is None and one.handler != WHOLE_SERVICE:
+            discounted += _discounted(one, host_factor)
         found.append(
             change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
         )
     changes = _worst_first([one for one in found if one.sizes])
-    return replace(proposal.comparison, changes=changes, not_compared=skipped, limits=limits)
+    return replace(
+        proposal.comparison, changes=changes, not_compared=skipped, limits=limits, discounted=tuple(discounted)
+    )
 
 
 def with_causes(
@@ -106,6 +120,19 @@ def with_causes(
     is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
     return replace(comparison, changes=(*traced, *rest), limits=limits)
+
+
+def _tracing_order(one: HandlerChange) -> tuple[bool, bool]:
+    """The whole service depends on the verdicts on its handlers, and rare ones must not use up ``_MAX_TRACED``."""
+    return one.handler == WHOLE_SERVICE, min(one.left.calls, one.right.calls) < MIN_CALLS
+
+
+def _discounted(one: HandlerChange, host_factor: float) -> Iterator[DiscountedChange]:
+    """Yield a significant increase in duration that was put down to the host, if it is large."""
+    before, after = (side.mean(Measure.DURATION) for side in (one.left, one.right))
+    if after >= CLEAR_FACTOR * before:
+        reason = _LIKE_OTHERS if host_factor >= 1 + MIN_CHANGE else _NO_LONGER_WAIT
+        yield DiscountedChange(one.handler, Measure.DURATION, before, after, reason)
 
 
 def _with_destination(change: HandlerChange, read: StackReader) -> HandlerChange:

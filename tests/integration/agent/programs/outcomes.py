@@ -5,15 +5,19 @@ import socket
 import time
 
 EVENT, EVENTS = b"data: ping\n\n", "text/event-stream"
+FIRST_EVENT_SECONDS = 0.2
 
 
 def events():
+    yield b""
+    time.sleep(FIRST_EVENT_SECONDS)
     while True:
         yield EVENT
         time.sleep(0.02)
 
 
 async def async_events():
+    await asyncio.sleep(FIRST_EVENT_SECONDS)
     while True:
         yield EVENT
         await asyncio.sleep(0.02)

@@ -14,7 +14,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
-from tests.unit.insights.releases.test_verdicts import FAILING, SITE, plus, released, verdict
+from tests.unit.insights.releases.test_verdicts import FAILING, LIMIT, SITE, plus, released, verdict
 
 PAGE = View("GET /page", 1, (Work("render", 10, 5, 450),))
 
@@ -65,6 +65,17 @@ def test_clients_that_stay_longer_are_no_regression(others):
     document = verdict(released([*others, stream(4)], [*others, stream(1)], seconds=150))
     assert (document["verdict"], document["handlers"]) == ("equal", [])
     assert "Streams are judged by their failures only" in document["caveat"]
+
+
+@pytest.mark.parametrize(
+    ("before_ms", "after_ms", "is_slower"), [(100, 2100, True), (900, 900, False), (0, 900, False)]
+)
+def test_a_stream_is_judged_by_its_first_bytes_if_both_sides_measure_them(before_ms, after_ms, is_slower):
+    before, after = replace(stream(1), first_byte_ms=before_ms), replace(stream(4), first_byte_ms=after_ms)
+    document = verdict(released([after], [before], seconds=150))
+    assert bool(LIMIT.exceeded(document)) is is_slower
+    assert document["sentence"].startswith("GET /events sends its first bytes after") is is_slower
+    assert ("first bytes" in document["caveat"]) is bool(before_ms)
 
 
 def test_the_same_route_is_slower_if_it_is_not_a_stream():

@@ -37,7 +37,7 @@ def test_summaries_and_series_give_the_same_figures():
     assert summary.mean(Measure.QUERIES) == 1
     assert from_series.to_json() == pytest.approx(summary.to_json())
     unknown = {name for name, mean in summary.to_json().items() if mean is None}
-    assert unknown == {"outgoing_calls", "outgoing_ns", "queue_ns"}
+    assert unknown == {"outgoing_calls", "outgoing_ns", "queue_ns", "first_byte_ns"}
 
 
 def add(traffic: Traffic, second: int, kind: ProfileType, function: str, value: int, **labels: str) -> None:
