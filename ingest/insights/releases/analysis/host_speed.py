@@ -1,7 +1,7 @@
 """Estimates how much a busy host has prolonged calls, from the other handlers, which serve as controls.
 
-An excuse needs as much evidence as an accusation. So a control counts only with the part of its change that exceeds its
-own uncertainty, and the more uncertain it is, the less it weighs.
+An excuse needs as much evidence as an accusation. So the change of a control counts only if it exceeds its own
+uncertainty, and the more uncertain it is, the less it weighs.
 """
 
 from __future__ import annotations
@@ -25,9 +25,8 @@ class DurationControls:
         self._changes = np.log(np.divide(after, before, out=np.ones_like(before), where=self._is_known))
         variances = _variances(left) + _variances(right)
         self._weights = self._is_known / (variances + CONTROL_SPREAD**2)
-        margins = CONTROL_ERRORS * np.sqrt(variances)
-        #: Of the changes that are compatible with the calls, the one nearest to 0.
-        self.proven: F64 = np.clip(0.0, self._changes - margins, self._changes + margins)
+        #: The changes that exceed their uncertainty, and 0 for the others.
+        self.proven: F64 = self._changes * (np.abs(self._changes) >= CONTROL_ERRORS * np.sqrt(variances))
 
     @property
     def median_factor(self) -> float:

@@ -95,7 +95,7 @@ FULL_VOTE_SHARE: Final = 0.05
 #: The common change is the value closest to 0 between these weighted quantiles of the handlers' changes.
 #: They are close, so that only a tie leaves a choice: any further bias towards 0 blames a handler for the machine.
 COMMON_QUANTILES: Final = (0.45, 0.55)
-#: A handler's duration shows a busy host only with what it changed beyond this many standard errors.
+#: A handler's duration shows a busy host only if it changed by this many standard errors.
 CONTROL_ERRORS: Final = 2.0
 #: A host affects handlers unequally by about this difference of logarithms, which caps the weight of a frequent one.
 CONTROL_SPREAD: Final = 0.2
