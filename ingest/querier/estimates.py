@@ -92,4 +92,5 @@ def point_corrections(replies: Sequence[ReadReply]) -> Iterator[PointsReply]:
         time = SampledTime(*(int(by_term[term].sum()) for term in (Term.STORED, Term.SURPLUS, Term.BETWEEN)))
         change = np.rint(by_term[Term.SELECTED_WEIGHT] * time.factor).astype(np.int64) - by_term[Term.SELECTED_VALUE]
         if time.needs_estimate and len(changed := np.flatnonzero(change)):
-            yield PointsReply(list(labels), *map(i64_bytes, (steps[changed], change[changed], np.zeros_like(changed))))
+            no_profiles = i64_bytes(np.zeros_like(changed))
+            yield PointsReply(list(labels), i64_bytes(steps[changed]), i64_bytes(change[changed]), no_profiles)
