@@ -12,7 +12,7 @@ from ingest.adapters.alerting.receiver_records import TEST_TASK
 from ingest.adapters.cluster.redis_commands import CONTROL_TASK
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK
-from ingest.adapters.write_path.batch_writer import WRITE_TASK, PushMessage
+from ingest.adapters.write_path.batch_writer import BARRIER_TASK, WRITE_TASK, PushMessage
 from ingest.wiring import compaction, debuginfo, operations, periodic, processes, receivers
 from ring.core.desc import MAIN_REDIS
 
@@ -33,6 +33,13 @@ def write(task: Task, batch_id: str, reply_to: str, payload_names: list[str]) ->
     """
     writer = operations.batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
     writer.store(PushMessage(batch_id, reply_to, payload_names))
+
+
+@shared_task(name=BARRIER_TASK, ignore_result=True)
+def write_barrier(name: str) -> None:
+    """Notify this ingester, which is leaving, that the writes ahead of this task are stored."""
+    for writer in operations.batch_writers().values():
+        writer.pass_barrier(name)
 
 
 @shared_task(name=READ_TASK, ignore_result=True)

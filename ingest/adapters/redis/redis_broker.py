@@ -60,7 +60,7 @@ class Channel(kombu.transport.redis.Channel):
             def disconnect(self, *args: Any, **options: Any) -> None:
                 super().disconnect(*args, **options)
                 if is_polled and channel._registered:
-                    channel._on_connection_disconnect(self)  # type: ignore[no-untyped-call]
+                    channel._on_connection_disconnect(self)
 
         return Connection
 

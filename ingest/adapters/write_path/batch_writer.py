@@ -17,7 +17,7 @@ import redis
 import structlog
 
 from ingest.adapters.redis.celery_messages import parse_task_message
-from ingest.adapters.redis.keys import acks_key, new_name, payload_key
+from ingest.adapters.redis.keys import new_name, payload_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.redis.task_publisher import publish_task
 from ingest.adapters.write_path.redis_acks import ack_commands
@@ -26,6 +26,7 @@ from ingest.ingester.committer import AddressedAck, WriteMessage
 log = structlog.get_logger(__name__)
 
 WRITE_TASK = "ingest.write"
+BARRIER_TASK = "ingest.write_barrier"
 #: How many waiting messages may share the commit of a task.
 _READ_AHEAD = 63
 #: The number of messages whose payloads are fetched in one round trip, and the total payload size at which a commit is
@@ -86,12 +87,9 @@ class BatchWriter:
         """
         self.is_storing = True
         try:
-            if not message.payload_names:
-                if barrier := self._barriers.pop(message.batch_id, None):
-                    barrier.set()
-            elif message in self._stored_ahead:
+            if message in self._stored_ahead:
                 self._stored_ahead.remove(message)
-            else:
+            elif message.payload_names:
                 self._store_with_waiting(message)
         finally:
             self.is_storing = False
@@ -100,17 +98,22 @@ class BatchWriter:
     def drain(self, timeout_seconds: float) -> None:
         """Wait until the messages that are queued now are stored and acked. Returns at once if Redis is unavailable.
 
-        An empty queue would not show that, so this sends an empty batch and waits for its task.
+        An empty queue would not show that, so this enqueues a barrier task and waits until it has run.
         """
-        batch_id = new_name()
-        barrier = self._barriers[batch_id] = threading.Event()
+        name = new_name()
+        barrier = self._barriers[name] = threading.Event()
         pipeline: list[Command] = []
-        publish_task(pipeline, WRITE_TASK, [batch_id, acks_key(batch_id), []], self._queue)
+        publish_task(pipeline, BARRIER_TASK, [name], self._queue)
         try:
             self._line.ask(*pipeline)
         except redis.RedisError:
             return
         barrier.wait(timeout_seconds)
+
+    def pass_barrier(self, name: str) -> None:
+        """End the :meth:`drain` that has enqueued this barrier, if that was this writer's."""
+        if barrier := self._barriers.pop(name, None):
+            barrier.set()
 
     def _store_with_waiting(self, first: PushMessage) -> None:
         payloads, queued = self._execute(_fetch_command([first]), ("LRANGE", self._queue, -_READ_AHEAD, -1))

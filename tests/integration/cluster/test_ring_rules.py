@@ -14,6 +14,7 @@ import redis
 
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.write_path.batch_writer import BARRIER_TASK
 from tests.integration.ring.conftest import Server, server
 from tests.support.cluster.cluster import suspend
 from tests.support.cluster.ingester_reads import held_by
@@ -89,7 +90,7 @@ class Trial:
             yield kinds
             self.client.echo("end of traffic")
             while b"end of traffic" not in (line := monitor.connection.read_response()):
-                if f'"LPUSH" "{write_queue(SUBJECT)}"'.encode() in line:
+                if f'"LPUSH" "{write_queue(SUBJECT)}"'.encode() in line and BARRIER_TASK.encode() not in line:
                     kinds.add("writes")
                 if f'"LPUSH" "{read_queue(SUBJECT)}"'.encode() in line and READ_TASK.encode() in line:
                     kinds.add("reads")

@@ -8,6 +8,7 @@ import threading
 import pytest
 import redis
 
+from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import payload_key
 from ingest.adapters.write_path import batch_writer
 from ingest.adapters.write_path.batch_writer import BatchWriter, parse_push_message
@@ -141,6 +142,7 @@ def test_a_drain_waits_for_a_message_that_has_left_the_queue_but_is_not_stored()
     assert ingester.has_published.wait(30)
     ingester.writer.store(parse_push_message(message("1", "a")))
     assert drain.is_alive()
-    assert ingester.run_all() == [["1"]]
+    [(_, arguments)] = map(parse_task_message, ingester.messages)
+    ingester.writer.pass_barrier(*arguments)
     drain.join(30)
     assert not drain.is_alive()
