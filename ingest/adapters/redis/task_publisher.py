@@ -54,7 +54,8 @@ def publish_task(pipeline: list[Command], task: str, args: Sequence[Any], queue:
     The reply to that command is the queue's new length. Celery stores no result for the task and never retries it.
     """
     producer = _thread.producer
-    producer.channel.pipeline = published = []
+    published: list[Command] = []
+    producer.channel.pipeline = published
     _app.send_task(
         task,
         args,

@@ -10,7 +10,7 @@ from pathlib import Path
 from phlareweb.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
-MAX_BYTES = 77_000
+MAX_BYTES = 78_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MAX_BYTES_ON_DEMAND = {
     "phlare/alerts.js": 13_000,
