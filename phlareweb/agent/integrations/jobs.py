@@ -28,6 +28,7 @@ MAX_TASK_EVENTS = 2000
 _MAX_DELAY_MINUTES = 60
 #: With RabbitMQ's quorum queues, Celery puts the 28 bits of a delay before the routing key, at each retry.
 _DELAY_PREFIX = r"\A(?:(?:[01]\.){28})+"
+_ISO_TIME = r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?"
 #: The header of a Celery message, or the option of a Dramatiq message, with the Unix time from which it waits.
 _QUEUED_AT = "phlare_queued_at"
 
@@ -97,6 +98,9 @@ def _celery_due_time(request: Any) -> float | None:
 
 
 def _parse_eta(eta: object) -> float | None:
+    # While it formats the error for a malformed text, the parser can replace the exception of a signal handler.
+    if not re.fullmatch(_ISO_TIME, str(eta)):
+        return None
     with suppress_own(ValueError):
         return _unix_time(sys.modules["datetime"].datetime.fromisoformat(str(eta)))
     return None
