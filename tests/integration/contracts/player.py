@@ -21,6 +21,8 @@ RELEASES = HERE / "releases"
 CURRENT_PROGRAMS = Path(sys.executable).parent
 #: The stored data is as old as its release, and is compacted only on request.
 SERVER_SETTINGS = {**OF_ANY_TIME, "PHLARE_COMPACTION_ENABLED": "0", "PHLARE_ROLLUP_RETENTION_SECONDS": "3650d"}
+# Retention would delete the recorded superseded blocks after a minute, possibly while ``phlare sql`` reads them.
+SERVER_SETTINGS["PHLARE_COMPACTION_GRACE_SECONDS"] = "3650d"
 _PATIENCE_SECONDS = 240
 
 
