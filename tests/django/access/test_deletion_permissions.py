@@ -48,7 +48,7 @@ def test_an_admin_deletes_by_rest_and_sees_what_was_deleted(site: Site) -> None:
     assert (made["tenant"], made["from"], made["removed_at"]) == ("ours", now_ms - DAY_MS, None)
     assert made["until"] >= now_ms
     assert site.call(Persona.ADMIN, "GET", "/api/v1/deletions").json() == {"deletions": [made]}
-    assert len(deletions_in("ours", 0, 2**62)) == 1
+    assert len(deletions_in("ours", 0, 2**62)) == 2, "CPU time and its surplus"
     assert deletions_in("theirs", 0, 2**62) == ()
     assert AuditEntry.objects.get(action="delete-profiles").actor == "admin"
 
