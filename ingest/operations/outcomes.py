@@ -58,7 +58,7 @@ class RecentOutcomes:
 
 
 def judge_outcomes(buckets: Sequence[Counts]) -> RecentOutcomes:
-    """Return what is failing, given the last ``HEALTH_BUCKETS`` buckets, oldest first."""
+    """Return the failures in the last ``HEALTH_BUCKETS`` buckets, oldest first."""
     failing = {}
     for subject in (PUSHES, QUERIES):
         # The oldest bucket may precede the fault, and have many more requests.
@@ -112,7 +112,7 @@ class OutcomeRecorder:
             self._counts = Counter()
 
     def take(self, shared_seconds: float, faulty: Collection[str]) -> dict[int, Counts]:
-        """Return what to add to the shared buckets, by number. ``shared_seconds`` is the time on their clock.
+        """Return the increments of the shared buckets, by number. ``shared_seconds`` is the time on their clock.
 
         ``faulty`` has the subjects with a named fault now. Those that had one before are excused, by negative counts.
         """

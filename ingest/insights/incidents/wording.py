@@ -170,7 +170,7 @@ def _handler_counts(symptoms: Iterable[Symptom], are_others: bool) -> str:
 
 
 def _separator(position: int, length: int) -> Piece:
-    """Return what precedes an item in a list of the form "a, b and c"."""
+    """Return the separator before an item in a list of the form "a, b and c"."""
     if position == 0:
         return _words("")
     return _words(" and " if position == length - 1 else ", ")

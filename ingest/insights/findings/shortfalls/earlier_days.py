@@ -107,7 +107,7 @@ class _EarlierDays:
 
 
 def find_precedent(read: HistoryReader, fall: RateFall) -> tuple[Precedent, SuppressionRule | None]:
-    """Return what earlier days say about a fall and, if it is usual, by which rule. Takes up to nine queries."""
+    """Return the precedent of a fall on earlier days and, if it is usual, by which rule. Takes up to nine queries."""
     days = _read_earlier_days(read, fall)
     rule = first_rule(chain(_time_of_day_rules(fall, days), _last_day_rules(read, fall, days)))
     if rule is not None:

@@ -65,7 +65,7 @@ def shortfall_finding(shortfall: Shortfall) -> Finding:
 
 
 def suppressed_change(finding: Finding, rule: SuppressionRule) -> SuppressedChange:
-    """Return what is listed in place of a finding that a rule suppresses."""
+    """Return the entry that replaces a finding that a rule suppresses."""
     text = ", ".join(filter(None, (finding.title, finding.change, finding.cause)))
     return SuppressedChange(
         service=finding.service, subject=finding.subject, text=text, rules=(rule.name,), since_ms=finding.since_ms
