@@ -250,7 +250,7 @@ class Lifecycler:
     def _beat(self, membership: Membership, clock_ms: int) -> None:
         found, ring_ms = self.store.heartbeat(self._plan.id)
         self._apply(lifecycle.beat(membership, found, ring_ms, clock_ms))
-        self._next_beat = self._clock_seconds() + self.config.heartbeat_period_seconds
+        self._next_beat = clock_ms / 1000 + self.config.heartbeat_period_seconds
         unbroken = self._clock_seconds() - self._unbroken_since
         # After a Redis outage every heartbeat is old. Forget other instances only if this one has had no failure for
         # the whole period.
