@@ -4,7 +4,8 @@
 A *start* runs three instances, and one client sends each request to all of them in random order. The first has no
 profiler. In the comparisons ``default`` and ``source`` (``--source --sql``), the second runs under ``phlare run``, and
 the third under that of ``--baseline``, or again without a profiler, which shows the noise. In ``peers``, they run
-pyroscope-io and ddtrace, which must be installed beside the application. The uploader's CPU time is included.
+pyroscope-io and ddtrace, which must be installed beside the application. In ``memory``, they run with ``--memory`` and
+with ``--native-memory``, and ``--memray`` adds a fourth instance. The uploader's CPU time is included.
 
 Each start is measured in its first minute. It then ages while the next ones are measured, and is measured again in its
 steady state. That takes about two minutes per start and comparison. The default is the fleet's Django application.
@@ -46,7 +47,12 @@ from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import clean_environment
 
 _PLAIN, _CONTROL, _BASELINE = "plain", "no profiler", "the baseline"
-_COMPARISONS = ("default", "source", "peers")
+_COMPARISONS = ("default", "source", "peers", "memory")
+_MEMORY_OPTIONS = ("--memory", "--native-memory")
+#: The code that starts another profiler in a worker.
+_STARTS = OTHER_PROFILERS | {
+    "memray": "import memray, os; worker.tracker = memray.Tracker(os.path.expanduser('~/memray.bin')).__enter__()"
+}
 #: Code is still being loaded during this time.
 _LOADING_SECONDS = sized(10, 0)
 _DDTRACE_UPLOAD_SECONDS = sized(60, 1)
@@ -95,13 +101,13 @@ class _Start:
 @contextmanager
 def _served(options: argparse.Namespace, comparison: str, profiler: str, url: str, seed: int) -> Iterator[_Instance]:
     with socket.create_server(("127.0.0.1", 0)) as listener, tempfile.TemporaryDirectory() as home:
-        start = OTHER_PROFILERS.get(profiler, "").format(url=url)
+        start = _STARTS.get(profiler, "").format(url=url)
         (config := Path(home, "config.py")).write_text(f"def post_fork(server, worker): exec({start!r})", "utf-8")
         command = [options.gunicorn, f"--config={config}", f"--bind=fd://{listener.fileno()}", "--log-level=warning"]
         command += [f"--worker-class={options.worker_class}", "--timeout=120", options.application]
         checkout = options.baseline if profiler == _BASELINE else None
-        if has_uploader := profiler in (PHLARE, _BASELINE):
-            flags = ["--source", "--sql"] if comparison == "source" else []
+        if has_uploader := profiler in (PHLARE, _BASELINE, *_MEMORY_OPTIONS):
+            flags = {"source": ["--source", "--sql"], "memory": [profiler]}.get(comparison, [])
             command = [phlare_of(checkout), "run", f"--url={url}", *flags, "--", *command]
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
         environment |= {"HOME": home, "PYTHONHASHSEED": str(seed)}
@@ -114,12 +120,19 @@ def _served(options: argparse.Namespace, comparison: str, profiler: str, url: st
                 master.terminate()
 
 
+def _profilers(options: argparse.Namespace, comparison: str) -> tuple[str, ...]:
+    if comparison == "peers":
+        return tuple(OTHER_PROFILERS)
+    if comparison == "memory":
+        return (*_MEMORY_OPTIONS, "memray") if options.memray else _MEMORY_OPTIONS
+    return PHLARE, _BASELINE if options.baseline else _CONTROL
+
+
 def _compare(options: argparse.Namespace, comparison: str, paths: list[str], url: str) -> None:
-    profilers = OTHER_PROFILERS if comparison == "peers" else (PHLARE, _BASELINE if options.baseline else _CONTROL)
     ageing, young, steady = [], [], []
     with ExitStack() as running:
         for seed in range(1, options.starts + 1):
-            names = (_PLAIN, *profilers)
+            names = (_PLAIN, *_profilers(options, comparison))
             instances = {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in names}
             start = _Start(instances, paths, seed)
             if comparison == "peers":  # they have no warm-up, and would use CPU time while they wait
@@ -165,6 +178,7 @@ def main() -> None:
     parser.add_argument("--env", action="append", default=[], metavar="NAME=VALUE")
     parser.add_argument("--baseline", type=Path, metavar="CHECKOUT", help="another checkout, with its own .venv")
     parser.add_argument("--only", action="append", choices=_COMPARISONS)
+    parser.add_argument("--memray", action="store_true", help="it must be installed beside the application")
     parser.add_argument("--starts", type=int, default=sized(6, 1), help="per comparison")
     parser.add_argument("--seconds", type=int, default=sized(30, 1), help="per measurement; a multiple of 10")
     options = parser.parse_args()
