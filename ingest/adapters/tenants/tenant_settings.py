@@ -7,6 +7,9 @@ Queries must learn of a new shard size before writes use it. Two rules ensure th
 shard size only :data:`PROPAGATION` after it was saved, by the database's clock. Second, a reader whose settings are
 older than :data:`TRUSTED_SECONDS` queries the whole ring. The difference between the two durations allows time for a
 commit and a read.
+
+A database failover can lose a shard size that writes have already used. A reader that notices this queries the whole
+ring until those writes are older than its lookback period.
 """
 
 from __future__ import annotations
@@ -88,6 +91,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         self._notes_default = notes_default
         self._clock_seconds = clock_seconds
         self._known: _Snapshot | None = None
+        self._sizes_lost_seconds = -math.inf  #: when the database last lacked a shard size that it had before
 
     def limits(self, tenant: str) -> Limits:
         """Return a tenant's limits, or the defaults before the first load."""
@@ -129,6 +133,8 @@ class TenantSettings(PolledCache[TenantRecords]):
         known, now_seconds = self._known, self._clock_seconds()
         if known is None or now_seconds - known.at_seconds > TRUSTED_SECONDS:
             return 0
+        if 1000 * (now_seconds - self._sizes_lost_seconds) <= lookback_ms + _WRITER_LAG_MS:
+            return 0
         own, defaults = _sizes(known.records, tenant)
         return covering_size(own, defaults, known.now_ms(now_seconds) - lookback_ms - _WRITER_LAG_MS)
 
@@ -146,6 +152,8 @@ class TenantSettings(PolledCache[TenantRecords]):
                 return
         else:
             records = self._records.load()
+            if known is not None and _has_lost_sizes(known.records, records):
+                self._sizes_lost_seconds = read_at_seconds
         self._known = _in_force(self._defaults, revision, records, read_at_seconds)
 
     def _dated(self) -> RecordsSnapshot[TenantRecords] | None:
@@ -180,3 +188,7 @@ def _in_force(
 
 def _sizes(records: TenantRecords, tenant: str) -> tuple[tuple[SizeChange, ...], tuple[SizeChange, ...]]:
     return records.sizes.get(tenant, ()), records.sizes.get("", ())
+
+
+def _has_lost_sizes(before: TenantRecords, after: TenantRecords) -> bool:
+    return any(not set(changes).issubset(after.sizes.get(tenant, ())) for tenant, changes in before.sizes.items())

@@ -118,6 +118,25 @@ def test_readers_keep_the_larger_size_for_the_lookback_plus_the_writer_delay(
     assert settings.read_size("team-a", HOUR_MS) == 3
 
 
+def test_readers_cover_a_shard_size_that_a_failover_has_lost(database: Database) -> None:
+    settings = database.settings()
+    database.set_size("team-a", 3)
+    database.pass_time(24 * 3600)
+    replica = database.changes, dict(database.sizes)
+    database.set_size("team-a", 9)
+    database.pass_time(60)
+    settings.refresh()
+    assert settings.write_size("team-a") == 9
+
+    database.changes, database.sizes = replica
+    settings.refresh()
+    database.pass_time(3629)
+    settings.refresh()
+    assert (settings.write_size("team-a"), settings.read_size("team-a", HOUR_MS)) == (3, 0)
+    database.pass_time(2)
+    assert settings.read_size("team-a", HOUR_MS) == 3
+
+
 def test_a_shard_of_all_ingesters_counts_as_the_largest_size(database: Database) -> None:
     settings = database.settings()
     database.set_size("team-a", 9)
