@@ -16,6 +16,7 @@ import pytest
 
 from phlareweb.agent.integrations.destinations import UNNAMED_HOST
 from tests.integration.agent.programs.outgoing import DELAY, KINDS, delay
+from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
@@ -168,13 +169,14 @@ def test_no_path_key_header_or_credential_reaches_an_upload(
 
 
 def test_no_client_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver, services: Services) -> None:
-    done = receiver.profile([sys.executable, "malformed_urls.py", services.closed_port], no_proxy="", http_proxy="")
+    command = [sys.executable, "malformed_urls.py", services.closed_port]
+    done = receiver.profile(command, no_proxy="", http_proxy="", https_proxy="", **NO_DNS)
     wait_for(lambda: receiver.total("runs"), 30, "the run arrives")
 
     assert not [text for text in receiver.texts if "zq" in text.lower()]
     for client in done.stdout.split():
         outcomes = {sample.functions[0] for sample in receiver.select("attempts", client=client)}
-        assert any(UNNAMED_HOST in outcome for outcome in outcomes), (client, outcomes)
+        assert any(UNNAMED_HOST in outcome or "[cluster]" in outcome for outcome in outcomes), (client, outcomes)
     named = {sample.functions[0] for sample in receiver.select("attempts", client="well-formed")}
     assert named == {f"redis cache:{services.closed_port}: ECONNREFUSED", "redis cahce:6379: EAI_NONAME"}
 

@@ -15,6 +15,7 @@ import pytest
 import redis
 
 from ingest.profiles.outcomes import blames_server
+from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.integration.ring.conftest import server_binary
 from tests.support.clients.toolchains import python_with, require
@@ -77,6 +78,15 @@ def test_each_mysql_driver_tells_a_bad_statement_from_a_lost_server(receiver: Pr
         assert status in ("ECONNREFUSED", "MySQL 2002", "MySQL 2003")
         assert blames_server(status)
     assert not blames_server("MySQL 1364")
+
+
+def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver) -> None:
+    receiver.profile([str(python_with(*MYSQL_DRIVERS)), "real_servers.py", "mysql_urls"], **NO_DNS)
+    wait_for(lambda: receiver.total("outcomes", task="last"), 30, "all calls arrive")
+
+    assert not [text for text in receiver.texts if "zq" in text.lower()]
+    for driver in ("aiomysql", "connector", "pure connector", "mysqlclient", "pymysql"):
+        assert any("[unnamed host]" in sample.functions[0] for sample in receiver.select("attempts", task=driver))
 
 
 def test_only_the_dead_node_of_a_redis_cluster_has_errors(receiver: ProfileReceiver, tmp_path: Path) -> None:

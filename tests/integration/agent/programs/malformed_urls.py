@@ -9,22 +9,24 @@ import socket
 import sys
 import urllib.request
 from contextlib import suppress
-from random import Random
 
 import aiohttp
 import asyncpg
 import celery
+import grpc
 import httpx2 as httpx
 import psycopg
 import psycopg2
 import redis.asyncio
 import requests
 import sqlalchemy
+from unescaped_passwords import passwords
 
 from phlareweb import agent
 
 CLOSED_PORT = sys.argv[1]
 PROXY = f"http://127.0.0.1:{CLOSED_PORT}"
+NO_RETRY = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
 real_getaddrinfo = socket.getaddrinfo
 
 
@@ -32,13 +34,6 @@ def getaddrinfo(host, *arguments, **keywords):
     if host not in ("127.0.0.1", "cache"):
         raise socket.gaierror(socket.EAI_NONAME, "unknown name")
     return real_getaddrinfo("127.0.0.1", *arguments, **keywords)
-
-
-def passwords():
-    random = Random(1)
-    yield from ("P@zq#1", "P@zq?", "P@zq/1", "P@zq.example:81/", "12/zq", "P@zq,zq/")
-    for _ in range(12):
-        yield "".join(random.choice("@@@/?#:.") + f"zq{random.randrange(3)}" for _ in range(3))
 
 
 async def get_with_aiohttp(url, proxy=None):
@@ -50,6 +45,16 @@ def use_redis(rest):
     client = redis.from_url(f"redis:{rest}")
     client.pipeline().execute()  # succeeds without a connection
     client.get("key")
+
+
+async def use_async_cluster(rest):
+    retry = redis.asyncio.retry.Retry(redis.backoff.NoBackoff(), 0)
+    await redis.asyncio.RedisCluster.from_url(f"redis:{rest}", retry=retry).get("key")
+
+
+def call_with_grpc(rest):
+    with grpc.insecure_channel(rest.removeprefix("//")) as channel:
+        channel.unary_unary("/shop/Get")(b"", timeout=1)
 
 
 def send_task(rest):
@@ -70,6 +75,9 @@ CLIENTS = {
     "proxied_aiohttp": lambda rest: asyncio.run(get_with_aiohttp(f"http:{rest}", PROXY)),
     "redis": use_redis,
     "async_redis": lambda rest: asyncio.run(redis.asyncio.from_url(f"redis:{rest}").get("key")),
+    "redis_cluster": lambda rest: redis.RedisCluster.from_url(f"redis:{rest}", retry=NO_RETRY).get("key"),
+    "async_redis_cluster": lambda rest: asyncio.run(use_async_cluster(rest)),
+    "grpc": call_with_grpc,
     "asyncpg": lambda rest: asyncio.run(asyncpg.connect(f"postgresql:{rest}")),
     # libpq has its own resolver. The invalid option makes it fail before a lookup.
     "psycopg": lambda rest: psycopg.connect(f"postgresql:{rest}", sslmode="invalid"),

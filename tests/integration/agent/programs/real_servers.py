@@ -7,6 +7,9 @@ import signal
 import sys
 import threading
 from contextlib import suppress
+from urllib.parse import urlsplit
+
+from unescaped_passwords import passwords
 
 from phlareweb import agent
 
@@ -20,20 +23,23 @@ async def run_case(name, function, *arguments, **keywords):
         await result_of(function(*arguments, **keywords))
 
 
-async def mysql(port, closed_port):
+def mysql_drivers():
     import aiomysql
     import mysql.connector
     import MySQLdb
     import pymysql
 
-    drivers = {
+    return {
         "aiomysql": aiomysql.connect,
         "connector": mysql.connector.connect,
         "pure connector": lambda **options: mysql.connector.connect(use_pure=True, **options),
         "mysqlclient": MySQLdb.connect,
         "pymysql": pymysql.connect,
     }
-    for name, connect in drivers.items():
+
+
+async def mysql(port, closed_port):
+    for name, connect in mysql_drivers().items():
         options = {"host": "127.0.0.1", "user": "root", "db": "shop", "autocommit": True}
         connection = await result_of(connect(port=int(port), **options))
         cursor = await result_of(connection.cursor())
@@ -41,6 +47,15 @@ async def mysql(port, closed_port):
         await run_case(f"{name} lacks a column", cursor.execute, "INSERT INTO orders (item) VALUES (1)")
         await run_case(f"{name} is refused", connect, port=int(closed_port), **options)
         connection.close()
+
+
+async def mysql_urls():
+    """The drivers take no URL, so applications parse it for them."""
+    for name, connect in mysql_drivers().items():
+        for password in passwords():
+            if host := urlsplit(f"mysql://zq:{password}@server.invalid/shop").hostname:
+                await run_case(name, connect, host=host, user="zq", connect_timeout=1)  # MariaDB retries lookups
+    await run_case("last", int)
 
 
 async def cluster(doomed_port, doomed_pid):
