@@ -53,10 +53,10 @@ def _last_pass_ns(stage: Stage) -> int:
 
 
 def due_stages() -> list[Stage]:
-    """Return the due stages. The one that passed longest ago is first, so that a time budget starves none."""
+    """Return the due stages: the required ones, and then by the age of their last pass, so that none starves."""
     checkout = Checkout()
     due = [stage for stage in STAGES if not stage.is_fixed and not checkout.record_of(stage).exists()]
-    return sorted(due, key=_last_pass_ns)
+    return sorted(due, key=lambda stage: (stage.may_be_postponed, _last_pass_ns(stage)))
 
 
 def choose(names: Sequence[str]) -> list[Stage]:

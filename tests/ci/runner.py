@@ -19,10 +19,10 @@ DEFAULT_BUDGET_MINUTES = 60
 def run_stages(
     stages: Iterable[Stage], execute: Callable[[Stage], bool], minutes_left: Callable[[], float], *, may_record: bool
 ) -> list[Stage]:
-    """Execute the fixed stages and the others that fit in the time left. Return those that failed."""
+    """Execute the fixed and required stages, and the others that fit in the time left. Return those that failed."""
     failed = []
     for stage in stages:
-        if not stage.is_fixed and stage.minutes > minutes_left():
+        if stage.may_be_postponed and stage.minutes > minutes_left():
             continue
         record = Checkout().record_of(stage)
         if not execute(stage):

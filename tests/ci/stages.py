@@ -25,6 +25,9 @@ class Stage:
     #: If set, the stage runs by default only while it is due, and if the budget has this much time left. It is the
     #: duration on two slow cores.
     minutes: int = 0
+    #: Whether it also runs beyond the budget. These stages test the profiler and the write path, whose faults harm
+    #: users' programs or lose their data.
+    is_required: bool = False
     #: Files and folders that cannot change its result. Test files of other stages count only if they are imported.
     ignores: tuple[str, ...] = ()
     #: Parallel pytest workers; 0 for one per core. Tests of real servers mostly wait.
@@ -36,6 +39,11 @@ class Stage:
     def is_fixed(self) -> bool:
         """Whether the stage is part of every default run."""
         return not self.minutes
+
+    @property
+    def may_be_postponed(self) -> bool:
+        """Whether a default run can pass while the stage is still due."""
+        return not (self.is_fixed or self.is_required)
 
     def may_have_tests_in(self, path: str) -> bool:
         """Return whether pytest has to collect a file or folder for this stage."""
@@ -84,6 +92,7 @@ STAGES = (
         "profiler",
         ("tests/integration/agent",),
         minutes=20,
+        is_required=True,
         ignores=(*_MANUAL, "static"),
         workers=4,
     ),
@@ -126,6 +135,7 @@ STAGES = (
         ("tests/integration/hosts",),
         markers=("alone",),
         minutes=8,
+        is_required=True,
         ignores=(*_MANUAL, "static"),
         workers=4,
     ),

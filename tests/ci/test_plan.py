@@ -14,7 +14,9 @@ from tests.ci.runner import run_stages
 from tests.ci.stages import BY_NAME, STAGES
 
 FIXED = [stage.name for stage in STAGES if stage.is_fixed]
-OTHERS = [stage.name for stage in STAGES if not stage.is_fixed]
+REQUIRED = ["profiler", "hosts"]
+OPTIONAL = [stage.name for stage in STAGES if stage.may_be_postponed]
+OTHERS = REQUIRED + OPTIONAL
 SOURCE = "ingest/jit/leaf.py"
 
 
@@ -102,12 +104,20 @@ def test_a_partial_run_or_an_edit_during_the_run_records_nothing():
 
 
 def test_stages_beyond_the_budget_stay_due_and_are_first_in_the_next_run():
-    first = BY_NAME[OTHERS[0]]
+    first = BY_NAME[OPTIONAL[0]]
+    run(*REQUIRED)
     assert run(budget_minutes=-1) == FIXED
     assert run(budget_minutes=first.minutes) == [*FIXED, first.name]
     assert Checkout().record_of(first).exists()
     write(SOURCE)
-    assert run() == [*FIXED, *OTHERS[1:], first.name]
+    assert run() == [*FIXED, *REQUIRED, *OPTIONAL[1:], first.name]
+
+
+@pytest.mark.parametrize("path", ["ingest/distributor/push.py", "phlareweb/agent/native/memory.c"])
+def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path):
+    run(*OTHERS)
+    write(path)
+    assert run(budget_minutes=-1) == FIXED + REQUIRED
 
 
 def test_an_unknown_stage_is_rejected():
