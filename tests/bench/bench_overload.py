@@ -18,13 +18,12 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
-import psutil
-
 from phlareweb.agent.delivery.pacing import UploadPacer
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS
 from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS
 from tests.bench import load
 from tests.bench.bench_end_to_end import show
+from tests.bench.bench_fleet import server_cpu_seconds
 from tests.bench.checkouts import argument_parser, checkouts, recorded_uploads, running
 from tests.bench.fleet.recording import UPLOAD_SECONDS, fleet_requests
 from tests.bench.size import sized
@@ -80,16 +79,18 @@ class Profilers:
         return 0
 
 
-def probe(cluster: Cluster) -> tuple[bool, str, float]:
-    """Return whether the server is ready, its health, and its anonymous memory in MiB."""
-    is_ready, state, kib = False, "no response", 0
+def probe(cluster: Cluster) -> tuple[bool, str, Counter[str]]:
+    """Return whether the server is ready, its health, and its anonymous memory in MiB by kind of process."""
+    is_ready, state, memory = False, "no response", Counter()
     with suppress(OSError):
         is_ready = cluster.request("GET", "/ready", timeout_seconds=_PROBE_SECONDS)[0] == 200
         state = json.loads(cluster.request("GET", "/api/v1/health", timeout_seconds=_PROBE_SECONDS)[1]).get("state")
-    for process in psutil.Process(cluster.supervisor_pid).children(recursive=True):
-        with suppress(OSError):
-            kib += sum(map(int, re.findall(r"Pss_Anon: +(\d+)", Path(f"/proc/{process.pid}/smaps_rollup").read_text())))
-    return is_ready, state, kib / 1024
+    for role, pids in cluster.processes().items():
+        for pid in pids:
+            with suppress(OSError):
+                sizes_kib = re.findall(r"Pss_Anon: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())
+                memory[role.partition("-")[0]] += sum(map(int, sizes_kib)) / 1024
+    return is_ready, state, memory
 
 
 def capacity(cluster: Cluster, requests: Iterator[bytes]) -> float:
@@ -101,11 +102,12 @@ async def overload(name: str, cluster: Cluster, requests: Iterator[bytes], secon
     before = capacity(cluster, requests)
     profilers, count, started = Profilers(cluster.port, requests), round(3 * before * UPLOAD_SECONDS), time.monotonic()
     tasks = [asyncio.create_task(profilers.run_one(UPLOAD_SECONDS * one / count)) for one in range(count)]
-    probes = []
+    probes, cpu_before = [], server_cpu_seconds(cluster)
     while not probes or time.monotonic() < started + seconds:
         await asyncio.sleep(min(seconds, _PROBE_SECONDS))
         probes.append(await asyncio.to_thread(probe, cluster))
     ended, statuses = time.monotonic(), dict(profilers.statuses)
+    cpu = server_cpu_seconds(cluster) - cpu_before
     for task in set(tasks).difference(tasks[::6]):
         task.cancel()
     await asyncio.sleep(_RECOVERY_SECONDS)
@@ -122,7 +124,12 @@ async def overload(name: str, cluster: Cluster, requests: Iterator[bytes], secon
     show(f"{name}: acknowledged", share, "of the capacity", ">= 0.8", str(statuses))
     show(f"{name}: errors after the load", max(0, profilers.last_error_seconds - ended), "s", "<= 60")
     show(f"{name}: ready", sum(are_ready) / len(probes), "of the probes", ">= 1", f"health: {dict(Counter(states))}")
-    show(f"{name}: peak memory", max(memory), "MiB", note=" ".join(f"{mib:.0f}" for mib in memory))
+    by_role = ", ".join(f"{role} {seconds / (ended - started):.2f}" for role, seconds in cpu.most_common())
+    show(f"{name}: CPU of the server", cpu.total() / (ended - started), "cores", note=by_role)
+    show(f"{name}: peak memory", max(sizes.total() for sizes in memory), "MiB")
+    for role in memory[0]:
+        history = " ".join(f"{sizes[role]:.0f}" for sizes in memory[::3])
+        show(f"{name}: peak memory, {role}", max(sizes[role] for sizes in memory), "MiB", note=history)
 
 
 def main() -> None:
