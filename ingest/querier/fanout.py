@@ -437,12 +437,14 @@ class QueryFanout:
         has the block, which saves a request to a worker. The ingester also reports its heads. If only its block were
         read, the digests would differ from the quorum's digests, and all rows would be compared one by one.
 
-        This lookup is only a hint, so it may run before the requests to the ingesters.
+        This lookup is only a hint, so it may run before the requests to the ingesters, and a page's queries share it.
         """
         others = set(reading.ingesters).difference(quorum)
         if not others or request.op in _QUORUM_ONLY:
             return False
-        return any(block.owner in others for block in self._catalogue.blocks(request.tenant, *request.scan_range))
+        tenant_and_range = request.tenant, *request.scan_range
+        blocks = read_once((self, "hint", tenant_and_range), lambda: self._catalogue.blocks(*tenant_and_range))
+        return any(block.owner in others for block in blocks)
 
     def _query_bucket(
         self, reading: ReadSources, request: ReadRequest, blocks: Sequence[BlockRef]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
@@ -46,7 +47,7 @@ class CostKind(StrEnum):
     OUTGOING_ERRORS = "outgoing_errors"
     OUTGOING_TIME = "outgoing_time"  #: overlaps with CPU time, with waiting, and with concurrent calls
 
-    @property
+    @cached_property
     def is_additive(self) -> bool:
         """Whether the cost is a part of a row's total."""
         return self in (CostKind.CPU, CostKind.SQL, CostKind.WAIT, CostKind.OTHER)
@@ -142,14 +143,17 @@ def weighted_stacks(costs: Iterable[StackCost]) -> list[WeightedStacks]:
     for cost in costs:
         if cost.stacks is not None and cost.kind.is_additive:
             by_profile[cost.stacks.index].append((cost.stacks, cost.value))
-    return [
-        WeightedStacks(
-            index,
-            np.concatenate([stacks.leaves for stacks, _ in parts]),
-            np.concatenate([stacks.values * (value / (stacks.total or 1.0)) for stacks, value in parts]),
-        )
-        for index, parts in by_profile.items()
-    ]
+    return [_scaled_together(index, parts) for index, parts in by_profile.items()]
+
+
+def _scaled_together(index: StackIndex, parts: Sequence[tuple[WeightedStacks, float]]) -> WeightedStacks:
+    """Concatenate groups of stacks, each scaled to the given total."""
+    leaves = np.concatenate([stacks.leaves for stacks, _ in parts])
+    values = np.concatenate([stacks.values for stacks, _ in parts])
+    group = np.repeat(np.arange(len(parts)), [len(stacks.leaves) for stacks, _ in parts])
+    totals = np.bincount(group, values, len(parts))
+    factors = np.array([wanted for _, wanted in parts]) / np.where(totals, totals, 1.0)
+    return WeightedStacks(index, leaves, values * factors[group])
 
 
 def bucket_bounds(symbols: Symbols) -> I64:
@@ -165,7 +169,11 @@ def _in_query(symbols: Symbols) -> NDArray[np.bool_]:
     """Return a mask of the nodes that are inside an SQL query. Every location must have a line."""
     strings = symbols.strings()
     functions = zip(symbols.function_filename.tolist(), symbols.function_name.tolist(), strict=True)
-    queries = np.array([bool(_QUERY_FUNCTION.search(f"{strings[a]} {strings[b]}")) for a, b in functions], np.bool_)
+    queries = np.array([_runs_query(strings[file], strings[name]) for file, name in functions], np.bool_)
     locations = queries[symbols.line_function[symbols.location_line_offsets[:-1]]]
     found: NDArray[np.bool_] = at_or_below(symbols.node_parent, symbols.node_location, locations)
     return found
+
+
+def _runs_query(file: str, function: str) -> bool:
+    return "execute" in function and _QUERY_FUNCTION.search(f"{file} {function}") is not None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Container
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -113,7 +114,7 @@ def nearest_boundaries(symbols: Symbols, more_packages: frozenset[str] = frozens
     files = {at: strings[at].replace("\\", "/") for at in set(symbols.function_filename.tolist())}
     own_files = [at for at, file in files.items() if is_own_file(file, packages)]
     pairs = zip(symbols.function_filename.tolist(), symbols.function_name.tolist(), strict=True)
-    dispatches = np.array([bool(_DISPATCHER.search(f"/{files[file]} {strings[name]}")) for file, name in pairs], bool)
+    dispatches = np.array([_is_dispatcher(files[file], strings[name]) for file, name in pairs], bool)
     nodes = np.flatnonzero(np.diff(symbols.location_line_offsets)[symbols.node_location[1:]]) + 1
     functions = symbols.line_function[symbols.location_line_offsets[symbols.node_location[nodes]]]
     own = nodes[np.isin(symbols.function_filename, own_files)[functions]]
@@ -125,20 +126,24 @@ def nearest_boundaries(symbols: Symbols, more_packages: frozenset[str] = frozens
     return own_node[boundaries], boundaries
 
 
+@lru_cache(maxsize=4096)  # the profiles of one page have mostly the same functions
+def _is_dispatcher(file: str, function: str) -> bool:
+    return _DISPATCHER.search(f"/{file} {function}") is not None
+
+
 def node_sites(symbols: Symbols, nodes: I64) -> list[CallSite]:
     """Return the innermost line of each node, or :data:`NO_SITE` for the root and for frames without symbols."""
     offsets = symbols.location_line_offsets
-
-    def site(location: int) -> CallSite:
-        if location < 0 or (line := offsets[location]) == offsets[location + 1]:
-            return NO_SITE
-        function = symbols.line_function[line]
-        name, file = (symbols.string(one[function]) for one in (symbols.function_name, symbols.function_filename))
-        return CallSite(name, file, max(int(symbols.line_number[line]), 0))
-
-    locations = np.where(nodes > 0, symbols.node_location[nodes].astype(np.int64), -1).tolist()
-    sites = {location: site(location) for location in set(locations)}
-    return [sites[location] for location in locations]
+    node_locations = np.where(nodes > 0, symbols.node_location[nodes].astype(np.int64), -1)
+    locations = np.unique(node_locations[nodes > 0])
+    locations = locations[offsets[locations] < offsets[locations + 1]]
+    lines = offsets[locations]
+    functions = symbols.line_function[lines]
+    names, files = symbols.function_name[functions].tolist(), symbols.function_filename[functions].tolist()
+    strings = {index: symbols.string(index) for index in {*names, *files}}
+    rows = zip(locations.tolist(), names, files, symbols.line_number[lines].tolist(), strict=True)
+    sites = {location: CallSite(strings[name], strings[file], max(line, 0)) for location, name, file, line in rows}
+    return [sites.get(location, NO_SITE) for location in node_locations.tolist()]
 
 
 def call_sites(profile: StackProfile) -> Counter[CallSite]:

@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -27,7 +27,12 @@ FunctionKey = tuple[str, str]
 
 def function_key(name: str, file: str) -> FunctionKey:
     """Return a function's name and its path without the installation prefix."""
-    return name, _INSTALLATION.sub("", file)
+    return name, _relative_path(file)
+
+
+@lru_cache(maxsize=1024)
+def _relative_path(file: str) -> str:
+    return _INSTALLATION.sub("", file)
 
 
 class FunctionTotal(NamedTuple):
