@@ -100,7 +100,7 @@ function show() {
   $('needle').style.rotate = `${turnOf(lookup.needle)}turn`;
   setText($('healthy'), `${healthyCount(ring.instances)} / ${ring.instances.length}`);
   setText($('replication'), `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${counted(ring.zones.length, 'zone')}` : ''}`);
-  setText($('donut-description'), describeRing(ring));
+  setText($('donut-description'), describeRing(ring, healthyCount(ring.instances)));
 }
 
 function showSums() {

@@ -105,7 +105,7 @@ export class Donut {
 }
 
 /** A description of the ring for screen readers. */
-export function describeRing(ring) {
+export function describeRing(ring, healthyCount) {
   const shares = ring.instances.map((one) => `${one.id} ${percent(one.ownership)}${one.zone ? ` of ${one.zone}` : ''}${one.healthy ? '' : ', unhealthy'}`);
-  return `${ring.healthy_count} of ${ring.instances.length} ingesters are healthy. Ownership: ${shares.join('; ') || 'none'}.`;
+  return `${healthyCount} of ${ring.instances.length} ingesters are healthy. Ownership: ${shares.join('; ') || 'none'}.`;
 }

@@ -166,7 +166,7 @@ class RingResponse(serializers.Serializer):
     by_state = serializers.DictField(
         child=serializers.IntegerField(), help_text="Number of instances in each `shown_state`."
     )
-    healthy_count = serializers.IntegerField()
+    healthy_count = serializers.IntegerField(help_text="Instances with a recent heartbeat, including stalled ones.")
     ownership_spread = serializers.FloatField(
         help_text=(
             "Imbalance of the ring: the largest difference between an instance's ownership and its zone's mean "

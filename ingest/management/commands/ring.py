@@ -23,7 +23,7 @@ from ingest.adapters.redis.keys import ingester_status_key
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.management.operator_name import operator_name
 from ingest.management.typed_options import whole_number
-from ingest.operations.facts import HealthFacts
+from ingest.operations.facts import Condition, HealthFacts, conditions
 from ingest.operations.health_status import judge, stop_risks
 from ingest.operations.types import ActionResult, Actor, QueueAction
 from ring.config import RingConfig
@@ -231,7 +231,7 @@ class Command(BaseCommand):
                 member["stop_risk"] = risks.get(member["id"])
             self.stdout.write(json.dumps(document, indent=2))
             return
-        for line in _table(status):
+        for line in _table(status, conditions(facts)):
             self.stdout.write(line)
         if risks:
             safe = ", ".join(name for name, risk in risks.items() if not risk)
@@ -269,10 +269,11 @@ def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
     return parsed(raw)
 
 
-def _table(status: RingStatus) -> list[str]:
+def _table(status: RingStatus, conditions_by_id: Mapping[str, Condition]) -> list[str]:
     """Format the ring as a summary line and a table of instances."""
+    healthy = sum(one.healthy and conditions_by_id.get(one.id) is not Condition.STALLED for one in status.instances)
     headline = (
-        f"Ring {status.name}: {status.healthy_count} of {status.member_count} instances healthy, "
+        f"Ring {status.name}: {healthy} of {status.member_count} instances healthy, "
         f"replication {status.replication_factor}, revision {status.revision}"
     )
     header = ("INSTANCE", "ZONE", "STATE", "HEARTBEAT", "TOKENS", "OWNS", "REGISTERED", "READ-ONLY", "ADDRESS")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import threading
+import time
 from functools import partial
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.fault_runs import run_fault
 from tests.support.cluster.health_audit import health
+from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.slow_ingesters import SlowIngesters
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
@@ -40,6 +42,23 @@ def ring(cluster):
     return json.loads(cluster.request("GET", "/api/v1/ring")[1])
 
 
+def test_the_write_latency_is_between_the_disks_delay_and_the_clients_wait(cluster, slow):
+    def latencies():
+        return [max(filter(None, member["write_latency_seconds"]), default=0) for member in ring(cluster)["instances"]]
+
+    assert not any(latencies()), "this is the cluster's first push"
+    slow.delay("disk", 0.3, *INGESTERS)
+    started = time.monotonic()
+    status = push(cluster, marked_profile("mark-latency", time.time_ns()), {"service_name": "latency"})
+    waited_seconds = time.monotonic() - started
+    slow.heal()
+
+    assert status == 200
+    wait_for(lambda: all(latencies()), 30, "the ring has all three acks")
+    first_ack, quorum_ack, _ = sorted(latencies())
+    assert 0.3 <= first_ack <= quorum_ack <= waited_seconds
+
+
 @pytest.mark.parametrize(("part", "seconds"), [("disk", math.inf), ("disk", 4), ("consumer", math.inf)])
 def test_an_ingester_that_stores_nothing_in_time_is_no_replica(cluster, slow, part, seconds):
     def is_named():
@@ -52,6 +71,7 @@ def test_an_ingester_that_stores_nothing_in_time_is_no_replica(cluster, slow, pa
         assert [name for name, member in members.items() if not member["stop_risk"]] == [VICTIM]
         if seconds == math.inf:
             assert members[VICTIM]["queue_depth"] > 5, "the backlog stays in Redis"
+            assert "2 of 3 instances healthy" in cluster.manage("ring", "status")
         components = json.loads(cluster.request("GET", "/api/v1/status")[1])["components"]
         assert "reads:" not in next(one["detail"] for one in components if one["name"] == VICTIM), "it serves reads"
         assert all(has_succeeded for _, has_succeeded in auditor.queries)
