@@ -19,6 +19,7 @@ from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.maintenance.sums.service import GRACE_MS
 from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.storage.rollups import flamegraphs
 from ingest.wiring import compaction
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
@@ -216,6 +217,24 @@ def test_all_readers_agree_from_heads_blocks_sums_and_rollups(site: Site) -> Non
     deployment.expire(START_MS + 2 * DAY_MS)
     assert site.top("") == {}
     site.check(*of_rollups, site.history)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nodes", [2, 3, 5])
+def test_a_truncated_rollup_keeps_the_total(site: Site, monkeypatch: pytest.MonkeyPatch, nodes: int) -> None:
+    monkeypatch.setattr(flamegraphs, "BLOCK_NODES", nodes)
+    for ingester in INGESTERS:
+        site.deployment.flush(ingester, evict=True)
+    site.deployment.compact()
+    site.deployment.advance_to(START_MS + 3 * DAY_MS)
+    site.deployment.expire(START_MS + 2 * DAY_MS)
+
+    shown, expected = site.flame_graph("shop"), site.expected("shop")
+
+    assert sum(shown.values()) == round(sum(expected.values()))
+    assert shown["other"] > 0
+    for name in FUNCTIONS:
+        assert expected[name] - shown["other"] <= shown[name] <= expected[name] + 100
 
 
 def test_another_profiler_of_the_same_service_is_not_scaled(site: Site) -> None:
