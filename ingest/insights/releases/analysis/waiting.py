@@ -123,6 +123,8 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
     else:
         # The rest of the call shows the state of the host too, even if there is no other handler.
         rest_before, rest_after = sum(short.wall.values()) - was, sum(long.wall.values()) - now
+        # Wall samples can miss a short rest altogether, but it has lasted at least as long as it computed.
+        rest_before = max(rest_before, sum(short.cpu.values()) - _time_in(grown, short.cpu))
         rest_factor = (rest_after + long.noise_ns) / (rest_before + long.noise_ns)
         host_factor = max(host_factor, min(rest_factor, MAX_HOST_FACTOR))
     is_beyond_host = now >= (1 + MIN_CHANGE) * host_factor * was or has_longer_tail(

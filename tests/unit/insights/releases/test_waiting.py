@@ -7,6 +7,11 @@ from typing import Any
 
 import pytest
 
+from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summary import CallSummary
+from ingest.insights.releases.analysis.code_lines import CodePath
+from ingest.insights.releases.analysis.waiting import TimedCall, longer_waits
+from ingest.profiles.stacks.call_sites import CallSite
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.unit.insights.releases.test_verdicts import LIMIT, verdict
@@ -54,3 +59,16 @@ def test_waits_are_inferred_if_a_side_lacks_usable_states(
 ) -> None:
     result = compared((COMPUTE, PAUSE), (COMPUTE, replace(PAUSE, wait_ms=wait_ms)), (1, busy), runnable)
     assert result["verdict"] == expected
+
+
+@pytest.mark.parametrize("sampled_share", [0, 0.1, 1])
+@pytest.mark.parametrize("cpu_ms", [0.2, 1, 5])
+def test_work_that_wall_samples_have_missed_excuses_no_tripled_wait(cpu_ms: float, sampled_share: float) -> None:
+    waits, computes = (CodePath(site, "", site) for site in (CallSite("ask", "a.py", 1), CallSite("sum", "a.py", 5)))
+
+    def call(wait_ns: float, sampled_share: float) -> TimedCall:
+        cpu_ns = 1e6 * cpu_ms
+        summary = CallSummary.of_means(5000, {Measure.DURATION: wait_ns + cpu_ns, Measure.CPU: cpu_ns})
+        return TimedCall(summary, {waits: wait_ns, computes: sampled_share * cpu_ns}, {computes: cpu_ns}, {}, 10e6)
+
+    assert longer_waits(call(80e6, sampled_share), call(240e6, 1), host_factor=1).long == {waits: 240e6}
