@@ -1,17 +1,17 @@
 """Delays concurrent pushes briefly, so that more of them share a batch.
 
-Most of the CPU time of a small batch is a fixed cost, which every replica pays: Redis round trips, an fsync, and
-reloading CPU caches that other processes have used meanwhile. Profiles that one thread decodes in a row also cost less
-than profiles that are decoded as they arrive. As with PostgreSQL's ``commit_delay`` and ``commit_siblings``, there is
-no delay unless several pushes are in progress.
+Most of the CPU time of a small batch is a fixed cost, which every replica pays: a Celery task, Redis round trips, an
+fsync, and reloading CPU caches that other processes have used meanwhile. Profiles that one thread decodes in a row also
+cost less than profiles that are decoded as they arrive. As with PostgreSQL's ``commit_delay`` and ``commit_siblings``,
+there is no delay unless several pushes are in progress.
 """
 
 from __future__ import annotations
 
 #: With fewer concurrent pushes than this, there is no delay.
 MIN_CONCURRENT_PUSHES = 4
-#: A batch of this size is not delayed further. If more pushes are in progress, one batch is prepared while the
-#: ingesters store another.
+#: A batch of this size is not delayed further, once it also has half of the concurrent pushes. One half is then
+#: prepared while the ingesters store the other.
 FULL_BATCH_PUSHES = 8
 #: The longest delay, however slow the ingesters are.
 MAX_DELAY_SECONDS = 0.05
@@ -44,7 +44,8 @@ class CommitDelay:
     def start_batch(self, now_seconds: float) -> None:
         """Record that the queued pushes are being prepared, and set the delay of the next batch."""
         peak, self._peak_pushes = self._peak_pushes, 0
-        self._wanted_pushes = min(peak, FULL_BATCH_PUSHES) if peak >= MIN_CONCURRENT_PUSHES else 0
+        full_batch = max(FULL_BATCH_PUSHES, peak // 2)
+        self._wanted_pushes = min(peak, full_batch) if peak >= MIN_CONCURRENT_PUSHES else 0
         self._until_seconds = now_seconds + min(2 * self._batch_seconds, MAX_DELAY_SECONDS)
 
     def remaining_seconds(self, queued_pushes: int, now_seconds: float) -> float:

@@ -55,7 +55,7 @@ TAKES_TURNS_BYTES = 256 << 10
 MAX_BATCHED_INFLATED_BYTES = 2 << 20
 MAX_BATCHED_ITEMS = 64
 #: Pushes that one thread prepares before it submits them.
-MAX_JOBS_A_TURN = 16
+MAX_JOBS_A_TURN = 32
 
 _PROFILES, _RAW_BYTES, _OUTCOME = attrgetter("profiles"), attrgetter("raw_bytes"), attrgetter("outcome")
 _PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), attrgetter("samples")

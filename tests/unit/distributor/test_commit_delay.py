@@ -18,7 +18,7 @@ def delay_after(concurrent_pushes: int, batch_seconds: float = 0.01) -> CommitDe
 
 @pytest.mark.parametrize(
     ("concurrent", "wanted"),
-    [(1, 1), (MIN_CONCURRENT_PUSHES - 1, 1), (MIN_CONCURRENT_PUSHES,) * 2, (6, 6), (100, FULL_BATCH_PUSHES)],
+    [(1, 1), (MIN_CONCURRENT_PUSHES - 1, 1), (MIN_CONCURRENT_PUSHES,) * 2, (6, 6), (12, FULL_BATCH_PUSHES), (48, 24)],
 )
 def test_a_batch_waits_for_as_many_pushes_as_were_in_progress(concurrent: int, wanted: int) -> None:
     delay = delay_after(concurrent)
