@@ -23,6 +23,8 @@ COUNT = 8
 #: The Java profiler's sampling interval.
 JAVA_PERIOD_NS = 10_000_000
 CALL_LABELS = ("route", "method", "outcome", "span_id")
+#: An upload lacks these profiles if none of its calls was sampled, or if its samples have no surplus.
+OPTIONAL_NAMES = ("call_samples", "sampling_surplus")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +49,7 @@ def _uploads(cpu: Source, *more_names: str) -> list[Source]:
         replace(
             cpu, kind=f"{cpu.kind}_{name}", pattern=cpu.pattern.replace(cpu.name, name), name=name, sent_with=cpu.kind
         )
-        for name in ("wall", "memory", "calls", "call_durations", "call_samples", *more_names)
+        for name in ("wall", "memory", "calls", "call_durations", "call_outcomes", *OPTIONAL_NAMES, *more_names)
     ]
 
 
@@ -67,8 +69,8 @@ def _payments(state: str) -> list[Source]:
         cpu, kind=f"gateway_{state}", pattern=f"gateway_{pattern}", service="gateway", labels=(("version", "5.2.0"),)
     )
     # The gateway's uploads accompany those of the payments, so that the calls of both sides fit.
-    callers = (replace(source, sent_with=cpu.kind) for source in _uploads(gateway, "outgoing"))
-    return [*_uploads(cpu, "outgoing", "call_hosts"), *callers]
+    callers = (replace(source, sent_with=cpu.kind) for source in _uploads(gateway, "outgoing", "destination_outcomes"))
+    return [*_uploads(cpu, "outgoing", "destination_outcomes", "call_hosts"), *callers]
 
 
 SOURCES = (
@@ -95,8 +97,8 @@ def collect(folder: Path) -> list[dict[str, Any]]:
         for number in range(1, source.count + 1):
             name = f"{source.kind}_{number}"
             new, stored = folder / source.pattern.format(source.first + number - 1), RECORDINGS / f"{name}.pb.gz"
-            if source.name == "call_samples" and not (new if new.parent.is_dir() else stored).exists():
-                stored.unlink(missing_ok=True)  # no call of this upload was sampled
+            if source.name in OPTIONAL_NAMES and not (new if new.parent.is_dir() else stored).exists():
+                stored.unlink(missing_ok=True)
                 continue
             if new.parent.is_dir():
                 profile = _read(new)

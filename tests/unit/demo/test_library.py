@@ -16,7 +16,7 @@ from ingest.profiles.reasons import Rejection
 RECORDINGS = load_recordings()
 LIMITS = replace(Limits(), reject_older_than_ns=0, reject_newer_than_ns=0)
 NOW_NS = 1_800_000_000_000_000_000
-MAX_FOLDER_BYTES = 1_600_000
+MAX_FOLDER_BYTES = 1_850_000
 
 
 def prepared(recording: DemoRecording, raw: bytes) -> PreparedProfile:

@@ -8,6 +8,7 @@ from collections import defaultdict
 import pytest
 
 from ingest.demo.library import load_recordings
+from ingest.demo.programs.collect import OPTIONAL_NAMES
 from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, release_time, schedule
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
@@ -35,7 +36,7 @@ def test_every_time_lies_in_the_range_and_the_oldest_come_first() -> None:
 def test_every_stream_pushes_once_per_interval() -> None:
     by_series: dict[tuple[tuple[str, str], ...], list[int]] = defaultdict(list)
     for push in pushes():
-        if push.recording.labels["__name__"] != "call_samples":  # an upload may have no sampled call
+        if push.recording.labels["__name__"] not in OPTIONAL_NAMES:
             by_series[tuple(pair for pair in push.labels if pair[0] != "version")].append(push.time_ns)
 
     one_interval = pushes(END_NS - INTERVAL_SECONDS * NS_PER_SECOND)
