@@ -27,6 +27,8 @@ NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
 #: Cluster fixtures that files in any folder may share.
 CLUSTERS = ("shared_cluster", "harmed_cluster")
+#: ``make test`` plays one in this many cases of a test that is marked ``generated``.
+GENERATED_STRIDE = 5
 
 # A script's background jobs ignore SIGINT. The programs that tests start and stop with SIGINT would inherit that.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
@@ -134,6 +136,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Select the stage's tests, and group those that must share a worker. Start slow tests first, so that all workers
     finish together.
     """
+    _mark_surplus_cases(items)
     if stage := _stage(config):
         items[:] = [item for item in items if is_selected(item, stage)]
     if "PYTEST_XDIST_WORKER" not in os.environ:
@@ -145,6 +148,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(
         key=lambda item: (not _has(item, "integration"), groups[item] not in WITH_A_CLUSTER, not _has(item, "slow"))
     )
+
+
+def _mark_surplus_cases(items: list[pytest.Item]) -> None:
+    """Move most cases of generated tests to the stage of the slow tests, which is part of every CI run."""
+    seen: Counter[str] = Counter()
+    for item in items:
+        if _has(item, "generated") and not _has(item, "slow"):
+            function = item.nodeid.partition("[")[0]
+            if seen[function] % GENERATED_STRIDE:
+                item.add_marker(pytest.mark.slow)
+            seen[function] += 1
 
 
 def _group(item: pytest.Item) -> str:

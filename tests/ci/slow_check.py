@@ -11,8 +11,8 @@ from tests.ci.stages import stage_of
 
 #: A test that takes less, with its fixtures, belongs in ``make test``.
 QUICK_SECONDS = 0.5
-#: Tests with these markers need other programs, or the whole machine.
-_EXEMPT = {"external", "browser", "collector", "alone"}
+#: Tests with these markers need other programs or the whole machine, or have some cases in ``make test``.
+_EXEMPT = {"external", "browser", "collector", "alone", "generated"}
 #: The longest set-up of each fixture. A test that shares a server is not quick, although it need not start it.
 _fixture_seconds: dict[str, float] = {}
 

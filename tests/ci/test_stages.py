@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections import Counter
 
 import pytest
 
@@ -61,6 +62,13 @@ def test_the_promises_are_checked_in_every_run(stages_by_test: dict[str, str], p
 def test_a_quick_test_of_a_real_server_is_in_make_test(stages_by_test: dict[str, str]) -> None:
     stages = {stage for test, stage in stages_by_test.items() if "queues/test_rate_limit.py" in test}
     assert stages == {"unit", "integration"}
+
+
+@pytest.mark.timeout(600)
+def test_make_test_plays_some_seeds_and_every_ci_run_the_others(stages_by_test: dict[str, str]) -> None:
+    stages = Counter(stage for test, stage in stages_by_test.items() if "count_once_under_any_uploads" in test)
+    assert stages == {"unit": 12, "external": 48}
+    assert BY_NAME["external"].is_fixed
 
 
 def test_every_path_of_a_stage_exists() -> None:

@@ -59,6 +59,7 @@ def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> N
     assert "fetch_carrier_label (app.py:119) in GET /label causes 100 %" in stall.text
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 7))
 def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
@@ -73,6 +74,7 @@ def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) 
     assert finding.cause == "post (payments.py:49): fraud-check:8080, on host pay-2"
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 3))
 def test_the_leak_of_the_storefront_is_named(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000

@@ -192,6 +192,7 @@ def takers(ring: Snapshot, tenant: str, size: int, rejecting: frozenset[str]) ->
     ]
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("zones", ["abc", ""])
 @pytest.mark.parametrize("seed", range(12))
 def test_status_never_promises_more_write_availability_than_a_push_gets(seed: int, zones: str) -> None:

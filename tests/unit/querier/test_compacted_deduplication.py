@@ -115,6 +115,7 @@ class Chance:
             self.cluster.compact(some, self.random.choice((HOUR, 4 * HOUR)))
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("seed", range(60))
 def test_profiles_count_once_under_any_uploads_evictions_and_compactions(seed: int) -> None:
     chance = Chance(seed)

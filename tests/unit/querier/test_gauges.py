@@ -75,6 +75,7 @@ CASES = {
 }  # fmt: skip
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("holders", ["a", "a+b+c"])
 @pytest.mark.parametrize(("pods", "average"), CASES.values(), ids=CASES)
 def test_a_flame_graph_and_a_timeline_have_the_average(pods: Sequence[Pod], average: float, holders: str) -> None:
@@ -176,6 +177,7 @@ def scattered(groups: Sequence[Group], rng: random.Random) -> MemorySources:
     return sources
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("seed", range(8))
 def test_results_do_not_depend_on_where_rows_are_stored(seed: int) -> None:
     rng = random.Random(seed)

@@ -100,6 +100,7 @@ def small_pages(monkeypatch):
     monkeypatch.setattr(reading, "_RUN_WEIGHT", 100)
 
 
+@pytest.mark.generated
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.parametrize("is_head_old", [False, True])
 @pytest.mark.parametrize(

@@ -90,6 +90,7 @@ def test_a_seed_determines_its_history() -> None:
     assert (first.history, first.bucket) == (second.history, second.bucket)
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*BUGS[bug])

@@ -21,6 +21,7 @@ def service(calls_per_minute: float = 10, interval: int = 15) -> SimulatedServic
     return SimulatedService(np.random.default_rng(1), calls_per_minute, interval)
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("name", OUTAGES)
 def test_an_outage_is_one_uninterrupted_finding(name: str) -> None:
     results = OUTAGES[name](service()).findings()
@@ -32,6 +33,7 @@ def test_an_outage_is_one_uninterrupted_finding(name: str) -> None:
     assert (since_ms - NOW_MS) / 1000 == pytest.approx(ONSET, abs=60)
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("name", NON_OUTAGES)
 def test_ordinary_operation_is_no_finding_even_with_one_upload_per_minute(name: str) -> None:
     assert NON_OUTAGES[name](service(interval=60)).findings() == {}

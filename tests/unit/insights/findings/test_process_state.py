@@ -135,6 +135,7 @@ def _idle_at_night() -> list[SimulatedProcess]:
     return [SimulatedProcess().serve(-1800, 0, [*steady(-1800, -1500), Call(-1501, 2)])]
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize(
     "scenario",
     [

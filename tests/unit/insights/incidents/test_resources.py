@@ -29,6 +29,7 @@ def test_every_resource_fails_in_every_way() -> None:
     assert {name.partition(",")[0] for name in CASES} >= {f"{name} {way}" for name in resources for way in WAYS}
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("name", PLAYED)
 def test_one_message_names_the_culprit_in_time(name: str) -> None:
     _, messages = play(history := resource_history(CASES[name], 1.0, seed=1))

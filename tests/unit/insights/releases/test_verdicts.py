@@ -114,6 +114,7 @@ def test_a_harmless_release_passes(kind: str) -> None:
     assert found["verdict"] == "equal", found["sentence"]
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("views", [SITE, [ORDER], [STOCK]], ids=["site", "computes", "waits"])
 @pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 50)])
 def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:

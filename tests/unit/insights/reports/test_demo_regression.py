@@ -18,6 +18,7 @@ from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
 CHECKOUT = STREAMS[:2]
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 4))
 def test_the_cause_is_named_and_drawn(minute: int) -> None:
     pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000

@@ -64,6 +64,7 @@ def expected_shares(service: SampledService, steps: list[Step]) -> Counter[str]:
     return shares
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("has_budget", [False, True])
 @pytest.mark.parametrize(("mix", "per_second", "workers", "calls"), CASES)
 def test_the_mean_share_of_each_function_is_true(mix, per_second, workers, calls, has_budget):

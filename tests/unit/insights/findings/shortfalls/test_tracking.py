@@ -147,6 +147,7 @@ def dusk(fleet: Fleet) -> None:
     fleet.serve("shop", "GET /", fleet.arrivals(60 * ((ONSET + 10 - fleet.minutes) / 10).clip(0, 1)))
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize(
     "event",
     [
@@ -271,6 +272,7 @@ def test_one_task_that_is_dropped_is_found_among_many_that_run() -> None:
     assert "invoice in the queue celery, 0 of" in text
 
 
+@pytest.mark.generated
 @pytest.mark.parametrize("kind", ["office", "serverless", "frequent_job", "office_job", "workday_job", "manual_job"])
 def test_after_a_day_nights_weekends_holidays_and_changed_clocks_are_silent(kind: str) -> None:
     getattr(fleet := HarmlessFleet(weeks=3, seed=1), kind)("service")
