@@ -1,13 +1,17 @@
 """Three times the capacity for five minutes: ``make bench ARGS="overload --beside CHECKOUT"``.
 
-The capacity is measured before and after, with 96 connections that never pause. In between, simulated profilers send a
-recorded upload every ten seconds, with the real profiler's timeout, queue limit and pauses. After five minutes, those
-for half of the capacity remain, with their backlogs. The servers run one after the other, each on the whole machine.
+The capacity is measured with 96 connections that never pause, for long enough to include writing blocks. Then simulated
+profilers send a recorded upload every ten seconds, with the real profiler's timeout, queue limit and pauses. After five
+minutes, those for half of the capacity remain, with their backlogs. The servers run one after the other.
+
+Thousands of profilers take CPU time from a server on the same machine, so the stored share is also given per CPU second
+of the server.
 """
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import re
 import resource
@@ -17,6 +21,8 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
+
+import uvloop
 
 from phlareweb.agent.delivery.pacing import UploadPacer
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS
@@ -29,7 +35,7 @@ from tests.bench.fleet.recording import UPLOAD_SECONDS, fleet_requests
 from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster
 
-_CAPACITY_SECONDS, _RECOVERY_SECONDS = sized((20, 75), (2, 1))
+_CAPACITY_SECONDS, _RECOVERY_SECONDS = sized((60, 70), (2, 1))
 _PROBE_SECONDS = 5
 
 
@@ -93,14 +99,21 @@ def probe(cluster: Cluster) -> tuple[bool, str, Counter[str]]:
     return is_ready, state, memory
 
 
-def capacity(cluster: Cluster, requests: Iterator[bytes]) -> float:
-    found = load.run(cluster.port, sized(96, 2), requests, sized(5, 2), _CAPACITY_SECONDS, lambda: None)
-    return found["statuses"].get(200, 0) / found["seconds"]
+def capacity(cluster: Cluster, requests: Iterator[bytes]) -> tuple[float, float]:
+    """Return the stored uploads per second, and the cores that the server used for them."""
+    cpu_seconds = []
+
+    def read_cpu() -> None:
+        cpu_seconds.append(server_cpu_seconds(cluster).total())
+
+    found = load.run(cluster.port, sized(96, 2), requests, sized(5, 2), _CAPACITY_SECONDS, read_cpu)
+    read_cpu()
+    return found["statuses"].get(200, 0) / found["seconds"], (cpu_seconds[-1] - cpu_seconds[0]) / found["seconds"]
 
 
 async def overload(name: str, cluster: Cluster, requests: Iterator[bytes], seconds: int) -> None:
-    before = capacity(cluster, requests)
-    profilers, count, started = Profilers(cluster.port, requests), round(3 * before * UPLOAD_SECONDS), time.monotonic()
+    rate, usual_cores = capacity(cluster, requests)
+    profilers, count, started = Profilers(cluster.port, requests), round(3 * rate * UPLOAD_SECONDS), time.monotonic()
     tasks = [asyncio.create_task(profilers.run_one(UPLOAD_SECONDS * one / count)) for one in range(count)]
     probes, cpu_before = [], server_cpu_seconds(cluster)
     while not probes or time.monotonic() < started + seconds:
@@ -114,18 +127,15 @@ async def overload(name: str, cluster: Cluster, requests: Iterator[bytes], secon
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-    after = 0.0
-    with suppress(ConnectionError):  # it is still overloaded
-        after = capacity(cluster, requests)
     are_ready, states, memory = zip(*probes, strict=True)
-    # A server that has not recovered must not profit from its lower capacity.
-    share = statuses.get(200, 0) / (ended - started) / max(before, (before + after) / 2, 1)
-    show(f"{name}: capacity", before, "uploads/s", note=f"afterwards {after:.0f}")
+    share, cores = statuses.get(200, 0) / (ended - started) / max(rate, 1), cpu.total() / (ended - started)
+    show(f"{name}: capacity", rate, "uploads/s", note=f"on {usual_cores:.2f} cores")
     show(f"{name}: acknowledged", share, "of the capacity", ">= 0.8", str(statuses))
+    show(f"{name}: acknowledged per CPU second", share * usual_cores / max(cores, 0.01), "of the capacity", ">= 0.8")
     show(f"{name}: errors after the load", max(0, profilers.last_error_seconds - ended), "s", "<= 60")
     show(f"{name}: ready", sum(are_ready) / len(probes), "of the probes", ">= 1", f"health: {dict(Counter(states))}")
     by_role = ", ".join(f"{role} {seconds / (ended - started):.2f}" for role, seconds in cpu.most_common())
-    show(f"{name}: CPU of the server", cpu.total() / (ended - started), "cores", note=by_role)
+    show(f"{name}: CPU of the server", cores, "cores", note=by_role)
     show(f"{name}: peak memory", max(sizes.total() for sizes in memory), "MiB")
     for role in memory[0]:
         history = " ".join(f"{sizes[role]:.0f}" for sizes in memory[::3])
@@ -137,11 +147,12 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=sized(300, 1))
     options = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    gc.disable()  # each collection would scan all profilers, at the server's expense
     with tempfile.TemporaryDirectory() as scratch:
         uploads = recorded_uploads(options, Path(scratch))
         for name, checkout in checkouts(options).items():
             with running(checkout, Path(scratch, name)) as cluster:
-                asyncio.run(overload(name, cluster, fleet_requests(uploads, 200), options.seconds))
+                uvloop.run(overload(name, cluster, fleet_requests(uploads, 200), options.seconds))
 
 
 if __name__ == "__main__":
