@@ -40,6 +40,26 @@ class PeriodicRunner:
         return True
 
 
+class OverloadThrottle:
+    """Lets periodic work yield to pushes. It still runs now and then, because an overload can last for days."""
+
+    def __init__(
+        self, max_pause_seconds: float, is_overloaded: Callable[[], bool], clock_seconds: Callable[[], float]
+    ) -> None:
+        self._max_pause_seconds = max_pause_seconds
+        self._is_overloaded = is_overloaded
+        self._clock_seconds = clock_seconds
+        self._admitted_seconds = clock_seconds()
+
+    def admit(self) -> bool:
+        """Return whether the work should run now."""
+        now_seconds = self._clock_seconds()
+        if now_seconds - self._admitted_seconds < self._max_pause_seconds and self._is_overloaded():
+            return False
+        self._admitted_seconds = now_seconds
+        return True
+
+
 class BackgroundRunner:
     """Runs one periodic task on its own daemon thread. The thread ends with the process, even in the middle of a run.
 

@@ -61,10 +61,14 @@ _OVERDUE_INTERVALS: Final = 5
 _INCIDENTS: Final = "incidents"
 
 
-def start_round() -> None:
-    """Start the checks that are due. Each lane then starts those that need its results."""
+def start_round(with_analysis: bool) -> None:
+    """Start the checks that are due. Each lane then starts those that need its results.
+
+    Without ``with_analysis``, only the short checks for deaths, outages and hangs run.
+    """
     _start(Lane.TICK)
-    _start(Lane.MINUTE)
+    if with_analysis:
+        _start(Lane.MINUTE)
 
 
 def are_checks_running() -> bool:
@@ -102,7 +106,7 @@ def _run_checks(lane: Lane, jobs: JobLane, last_pushes_ms: dict[str, int]) -> No
     for tenant, last_push_ms in last_pushes_ms.items():
         state = finding_records.read_state(tenant, checks)
         for check in checks:
-            run = CheckRun(check, state, _interval_ms(), last_push_ms, _now_ms())
+            run = CheckRun(check, state, interval_ms(), last_push_ms, _now_ms())
             if run.due() or run.obsolete():
                 jobs.run((tenant, check.name), partial(_run_check, tenant, run, pauses))
                 has_run = True
@@ -186,12 +190,13 @@ def _stores_all_pushes(_tick: float) -> bool:
     return check_once().pushes is Coverage.ALL
 
 
-def _interval_ms() -> int:
+def interval_ms() -> int:
+    """Return the usual time between two analyses of a tenant."""
     return max(1, round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000))
 
 
 def _overdue_ms() -> int:
-    return _OVERDUE_INTERVALS * _interval_ms()
+    return _OVERDUE_INTERVALS * interval_ms()
 
 
 def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 
 import structlog
 from django.conf import settings
 
+from ingest.adapters.cluster.outcome_buckets import is_shedding_pushes
 from ingest.adapters.redis.clocks import ClockWatch
 from ingest.maintenance.sums.service import GRACE_MS
-from ingest.operations.periodic import BackgroundRunner, PeriodicRunner
+from ingest.operations.periodic import BackgroundRunner, OverloadThrottle, PeriodicRunner
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError
 from ingest.wiring import (
@@ -38,6 +40,9 @@ REPAIR_SECONDS = 3600.0
 RECHECK_SECONDS = 2.0
 #: Longest interval between a worker's checks. Each tick reaches only one worker, but all must notice a rollback.
 CHECK_SECONDS = 30.0
+#: During an overload, analysis and compaction run once in this many of their intervals. Checks count as stopped only
+#: after five.
+OVERLOAD_INTERVALS = 3
 
 
 def watch_clock() -> None:
@@ -70,8 +75,8 @@ def repair_catalogue() -> None:
 
 def compact() -> None:
     """Plan compactions, send the jobs to workers, and update the sums, unless there is a mismatch."""
-    if catalogue.get_storage_maintenance().is_consistent:
-        interval_seconds = settings.INGEST.compaction_interval_seconds
+    interval_seconds = settings.INGEST.compaction_interval_seconds
+    if catalogue.get_storage_maintenance().is_consistent and _admit("compaction", interval_seconds):
         once("compactions", lambda: PeriodicRunner(interval_seconds, time.monotonic)).run(compaction.plan)
         once("sum_rounds", lambda: BackgroundRunner("sums", _update_sums)).start_round()
 
@@ -92,7 +97,17 @@ def evaluate_rules() -> None:
 
 def judge_findings() -> None:
     """Analyse the tenants' profiles for findings to show on the home page."""
-    checks.start_round()
+    checks.start_round(with_analysis=_admit("analysis", checks.interval_ms() / 1000))
+
+
+def _admit(work: str, interval_seconds: float) -> bool:
+    """Return whether some periodic work should run now, or leave the CPU to pushes."""
+
+    def build() -> OverloadThrottle:
+        is_overloaded = partial(is_shedding_pushes, processes.get_redis())
+        return OverloadThrottle(OVERLOAD_INTERVALS * interval_seconds, is_overloaded, time.monotonic)
+
+    return once(f"{work}_throttle", build).admit()
 
 
 def _update_sums() -> float | None:

@@ -16,7 +16,9 @@ from ingest.operations.outcomes import (
     SHOWN_BUCKETS,
     TOTAL,
     Counts,
+    FailureReason,
     OutcomeRecorder,
+    judge_outcomes,
     recent_buckets,
 )
 
@@ -27,6 +29,16 @@ def read_buckets(client: redis.Redis, count: int) -> dict[int, Counts]:
     A bucket is empty if no web process has reported in it.
     """
     return _exchange(client, {}, recent_buckets(redis_seconds(client), count))
+
+
+def is_shedding_pushes(client: redis.Redis) -> bool:
+    """Return whether health reports an overload. False if Redis is unavailable."""
+    try:
+        buckets = read_buckets(client, HEALTH_BUCKETS)
+    except redis.RedisError:
+        return False
+    failures = judge_outcomes(list(buckets.values())).failing.get(PUSHES)
+    return failures is not None and failures.reason is FailureReason.OVERLOAD
 
 
 def share_outcomes(client: redis.Redis, recorder: OutcomeRecorder, faulty: Collection[str]) -> dict[int, Counts]:

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from ingest.operations.periodic import BackgroundRunner, PeriodicRunner
+from ingest.operations.periodic import BackgroundRunner, OverloadThrottle, PeriodicRunner
 
 
 class Clock:
@@ -73,3 +73,13 @@ def test_run_can_trigger_the_next_run() -> None:
     BackgroundRunner("eager", work).start_round()
 
     assert [done.acquire(timeout=seconds) for seconds in (10, 10, 0.1)] == [True, True, False]
+
+
+def test_an_overload_thins_out_the_runs_but_never_stops_them() -> None:
+    minute, admitted = 0, []
+    throttle = OverloadThrottle(180, lambda: 2 <= minute < 9, lambda: 60 * minute)
+    for minute in range(11):
+        if throttle.admit():
+            admitted.append(minute)
+
+    assert admitted == [0, 1, 4, 7, 9, 10]
