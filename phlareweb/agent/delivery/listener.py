@@ -10,7 +10,14 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.exit_watch import open_pidfd
-from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid, with_local_pids
+from phlareweb.agent.delivery.protocol import (
+    HEADER,
+    ProcessMessage,
+    decode_message,
+    peer_pid,
+    peer_uid,
+    with_local_pids,
+)
 
 #: Each program that shares an uploader registers one secret. The least recently used are evicted.
 _MAX_SECRETS = 10_000
@@ -63,15 +70,19 @@ class MessageListener:
                 self._exited.append(key.data)
         while True:
             # After each `accept`, earlier connections are read again first: their messages may have arrived meanwhile.
-            for connection in list(self._buffers):
+            connections = list(self._buffers)
+            for connection in connections:
                 yield from self._read(connection)
-            try:
-                connection, _ = self._listener.accept()
-            except OSError:
+            self._accept()
+            if self._buffers.keys() <= set(connections):  # `has_unread_message` also accepts connections
                 return
-            connection.setblocking(False)
-            self._buffers[connection] = bytearray(), []
-            self._selector.register(connection, selectors.EVENT_READ)
+
+    def has_unread_message(self, pid: int) -> bool:
+        """Return whether the given process has sent something that :meth:`receive` has yet to read."""
+        while self._accept():
+            pass
+        readable = {key.fileobj for key, _ in self._selector.select(0)}
+        return any(connection in readable and peer_pid(connection) == pid for connection in self._buffers)
 
     def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
@@ -81,6 +92,17 @@ class MessageListener:
         yield from self.receive(0)
         self._selector.unregister(self._listener)
         self._listener.close()
+
+    def _accept(self) -> bool:
+        """Accept one connection. Return False if there is none."""
+        try:
+            connection, _ = self._listener.accept()
+        except OSError:
+            return False
+        connection.setblocking(False)
+        self._buffers[connection] = bytearray(), []
+        self._selector.register(connection, selectors.EVENT_READ)
+        return True
 
     def _read(self, connection: socket.socket) -> Iterator[Envelope]:
         try:

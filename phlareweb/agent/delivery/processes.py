@@ -145,8 +145,9 @@ class ProfiledProcess:
 class ProcessTable:
     """The processes that are being profiled."""
 
-    def __init__(self, host: Mapping[str, str], slots: ProcessSlots) -> None:
+    def __init__(self, host: Mapping[str, str], slots: ProcessSlots, has_unread_message: Callable[[int], bool]) -> None:
         self._host, self._slots = host, slots
+        self._has_unread_message = has_unread_message  #: takes a pid
         self._by_pid: dict[int, ProfiledProcess] = {}
         self._cgroups: dict[str, MemoryCgroup | None] = {}  #: by the content of ``/proc/<pid>/cgroup``
         #: Must remove a process that has ended without a last message, or has called exec. It then has no ending.
@@ -191,11 +192,14 @@ class ProcessTable:
         self._expire_measurements()
 
     def running(self) -> list[ProfiledProcess]:
-        """Remove the processes that ended without a last message, and return the others."""
+        """Remove the processes that ended without a last message, and return those that are running."""
+        ended: set[int] = set()
         for pid, process in reversed(list(self._by_pid.items())):  # a run includes its children, so it ends last
             state = process.state = process_state(pid)
             if state is None or state.start_time != process.start_time:
-                self.on_gone(process, None if process.has_called_exec else process.ending())
+                ended.add(pid)
+                if not self._has_unread_message(pid):  # otherwise that message may say how it has ended
+                    self.on_gone(process, None if process.has_called_exec else process.ending())
             elif process.has_called_exec or (
                 process.stack_address and state.stack_address not in (0, process.stack_address)
             ):
@@ -203,7 +207,7 @@ class ProcessTable:
                 self.on_gone(process, None)
             elif state.resident_bytes > _GROWTH_FACTOR * process.memory.resident + _GROWTH_BYTES:
                 process.measure()
-        return list(self._by_pid.values())
+        return [process for pid, process in self._by_pid.items() if pid not in ended]
 
     def poll(self) -> None:
         """Notice ended processes, OOM kills and programs that turn out to be servers. Call it about once per second."""

@@ -152,6 +152,11 @@ def file_id(file: int | str) -> str:
     return f"-{status.st_dev:x}-{status.st_ino:x}"
 
 
+def peer_pid(connection: _socket.socket) -> int:
+    """Return the id of the process that has connected, or 0 if it is outside this PID namespace."""
+    return _credentials(connection)[0]
+
+
 def peer_uid(connection: _socket.socket) -> int:
     """Return the effective user id of the process at the other end."""
     return peer_ids(connection)[0]
@@ -165,7 +170,7 @@ def peer_ids(connection: _socket.socket) -> tuple[int, int]:
 
 def with_local_pids(message: ProcessMessage, connection: _socket.socket) -> ProcessMessage:
     """Translate the pid of a sender in a nested PID namespace, so that the uploader can tell whether it is running."""
-    pid = _credentials(connection)[0] or message.pid
+    pid = peer_pid(connection) or message.pid
     return message._replace(pid=pid, origin_pid=pid if message.origin_pid == message.pid else message.origin_pid)
 
 

@@ -13,8 +13,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
+import psutil
 import pytest
 
+from tests.bench.bench_agent import uploader_of
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.integration.agent.test_endings import CONTAINER
 from tests.support.cluster.cluster import free_port, wait_for
@@ -37,6 +39,13 @@ def app(environ, start_response):
 if __name__ == "__main__":
     from wsgiref.simple_server import make_server
     make_server("127.0.0.1", int(sys.argv[1]), app).serve_forever()
+"""
+JOINT_CRASH = """\
+import glob, os, signal, time
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+open(f"{os.getpid()}.booted", "w").close()
+while len(glob.glob("*.booted")) < 2: time.sleep(0.01)
+import missing
 """
 LIFESPAN = """\
 async def app(scope, receive, send):
@@ -98,6 +107,31 @@ def test_a_crash_at_boot_is_one_death_with_its_exception_and_line(
     assert deaths(receiver) == [(ending, exception)]
     assert [sample.lines[2] for sample in receiver.select("deaths") if sample.value] == [2]
     assert receiver.total("heartbeats", "stopped") == 0
+
+
+def test_an_uploader_that_lags_still_reports_the_exceptions_of_dead_workers(
+    receiver: ProfileReceiver, tmp_path: Path
+) -> None:
+    (tmp_path / "shop.py").write_text(JOINT_CRASH)
+    (tmp_path / "gunicorn.conf.py").write_text("def when_ready(server): open('ready', 'w').close(); input()")
+    command = [*receiver.phlare_run(), sys.executable, *GUNICORN.format(port=free_port()).split(), "--workers=2"]
+
+    def count_dead_workers() -> int:
+        return sum(not psutil.pid_exists(int(marker.stem)) for marker in tmp_path.glob("*.booted"))
+
+    with subprocess.Popen(command, cwd=tmp_path, env=environment(), stdin=subprocess.PIPE, bufsize=0) as master:
+        wait_for((tmp_path / "ready").exists, 120, "the master is about to fork")
+        uploader = uploader_of(psutil.Process(master.pid))
+        uploader.suspend()
+        try:
+            master.stdin.write(b"\n")
+            wait_for(lambda: count_dead_workers() == 2, 60, "both workers have crashed")
+        finally:
+            uploader.resume()
+    wait_for(lambda: deaths(receiver), 60, "the deaths arrive")
+
+    assert {exception for _, exception in deaths(receiver)} == {"ModuleNotFoundError"}
+    assert receiver.total("deaths") == 2
 
 
 def test_busy_time_is_the_time_in_requests_and_a_stop_is_no_death(receiver: ProfileReceiver, tmp_path: Path) -> None:
