@@ -110,10 +110,13 @@ def from_thread(action, count):
         may_send.acquire()
         sent.append(ctypes.pythonapi.PyThreadState_SetAsyncExc(target, ctypes.py_object(TimeLimitError)))
 
+    # Freeing a Thread runs a weakref callback, in which Python ignores exceptions. Without the GIL, a thread that was
+    # just sampled can be freed during the next attempt, so all are kept until the end.
+    senders = [threading.Thread(target=send) for _ in range(count)]
     may_send.acquire()
-    for _ in range(count):
+    for sender in senders:
         sent.clear()
-        (sender := threading.Thread(target=send)).start()
+        sender.start()
         try:
             may_send.release()
             while not sent:
