@@ -96,11 +96,14 @@ def match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
 def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
     on_either = [one for one in matchers if can_label_samples(one.name)] if part.has_label_sets else []
     series = part.select_series([one for one in matchers if one not in on_either])
+    if not (on_either and len(series)):
+        return SeriesMatch(series, series[:0], frozenset())
+    may_have_label_sets = _may_have_label_sets(part, series)
     is_undecided = np.zeros(len(series), np.bool_)
     open_names = set()
-    for matcher in on_either if len(series) else ():
+    for matcher in on_either:
         column = part.series.column(matcher.name, series)
-        is_open = _may_have_label_sets(part, series, column.codes < 0)
+        is_open = may_have_label_sets & (column.codes < 0)
         # Compaction may have moved the matching groups to another block. The remaining row must still be found, so that
         # the querier ignores the row's uncompacted replicas.
         if is_open.any() and not part.is_compacted and not _is_sample_label(part, matcher.name):
@@ -109,6 +112,7 @@ def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
             open_names.add(matcher.name)
         is_possible = is_open | column.matches(matcher)
         series, is_undecided = series[is_possible], (is_undecided | is_open)[is_possible]
+        may_have_label_sets = may_have_label_sets[is_possible]
     return SeriesMatch(series, series[is_undecided], frozenset(open_names))
 
 
@@ -126,24 +130,23 @@ def possible_label_sets(part: Part, series: I64, label_set: U32, matchers: Seque
 
 def has_sample_labels(part: Part, series: I64, names: Iterable[str] | None) -> bool:
     """Return whether samples of these series may have one of the labels in ``names``, or any label if that is None."""
+    if not part.has_label_sets:
+        return False
     if names is None:
-        return part.has_label_sets and bool(_may_have_label_sets(part, series, np.ones(len(series), np.bool_)).any())
-    return part.has_label_sets and any(
-        _may_have_label_sets(part, series, part.series.column(name, series).codes < 0).any()
-        and _is_sample_label(part, name)
-        for name in filter(can_label_samples, names)
-    )
+        return bool(_may_have_label_sets(part, series).any())
+    if not (names := list(filter(can_label_samples, names))):
+        return False
+    series = series[_may_have_label_sets(part, series)]
+    return any((part.series.column(name, series).codes < 0).any() and _is_sample_label(part, name) for name in names)
 
 
-def _may_have_label_sets(part: Part, series: I64, among: NDArray[np.bool_]) -> NDArray[np.bool_]:
-    """Remove gauges from the mask ``among``. The sample labels of a gauge are part of its series."""
-    if not among.any():
-        return among
+def _may_have_label_sets(part: Part, series: I64) -> NDArray[np.bool_]:
+    """Return a mask of the series that are not gauges. The sample labels of a gauge are part of its series."""
     types = part.series.column(LABEL_PROFILE_TYPE, series)
     is_gauge = np.zeros(len(types.values) + 1, np.bool_)
     for code in types.used():
         is_gauge[code] = is_gauge_id(types.values[code])
-    return among & ~is_gauge[types.codes]
+    return ~is_gauge[types.codes]
 
 
 def _is_sample_label(part: Part, name: str) -> bool:

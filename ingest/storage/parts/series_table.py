@@ -271,14 +271,16 @@ class SeriesTable:
 
     def column(self, name: str, series: I64) -> LabelColumn:
         """Return the values that these series have for one label."""
-        if _VALUES_A_SERIES * len(series) < len(self._index._postings.get(name, ())):
+        if name not in self._index._postings:  # pages group by every label that might name a process or a route
+            return LabelColumn([], np.full(len(series), -1, np.int64))
+        if _VALUES_A_SERIES * len(series) < len(self._index._postings[name]):
             known: dict[str, int] = {}
             own = (dict(self.labels(one)).get(name) for one in series.tolist())
             numbers = [-1 if value is None else known.setdefault(value, len(known)) for value in own]
             return LabelColumn(list(known), np.array(numbers, np.int64))
         with self._index._lock:
-            values = list(self._index._postings.get(name, ()))
-            postings = [one.ids for one in self._index._postings.get(name, {}).values()]
+            values = list(self._index._postings[name])
+            postings = [one.ids for one in self._index._postings[name].values()]
             lengths, ids = list(map(len, postings)), np.frombuffer(b"".join(postings), np.uint32)
             codes = np.full(len(self._index), -1, np.int64)
         codes[ids] = np.repeat(np.arange(len(lengths)), np.array(lengths, np.int64))
