@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from ingest.insights.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite

@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
+import msgspec
 import numpy as np
+from msgspec.structs import replace
 from numpy.typing import NDArray
 
 from ingest.profiles.durations import bucket_bound_ns
@@ -64,9 +65,11 @@ class WaitReason(StrEnum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class StackCost:
-    """The sum of the stacks that have the same line of application code and the same leaf."""
+class StackCost(msgspec.Struct, frozen=True, eq=False):
+    """The sum of the stacks that have the same line of application code and the same leaf.
+
+    A page creates and copies thousands of these, which is much slower with a frozen dataclass.
+    """
 
     line: CallSite  #: ``NO_SITE`` if the stacks have no application code
     leaf: CallSite

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from ingest.insights.service_stats.stack_costs import CostKind, StackCost, WaitReason
 from ingest.profiles.stacks.call_sites import CallSite

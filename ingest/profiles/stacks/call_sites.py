@@ -94,8 +94,12 @@ def is_own_file(file: str, packages: Container[str] = ()) -> bool:
     """
     if packages and (installed := _INSTALLED_PACKAGE.match(file)):
         return installed[1] in packages
-    file = file.replace("\\", "/")
-    return bool(file) and not (_LIBRARY_FILE.search(file) or _LAUNCHER_FILE.search(file))
+    return bool(file) and not _is_library_or_launcher(file.replace("\\", "/"))
+
+
+@lru_cache(maxsize=1024)  # the profiles of one page have mostly the same files
+def _is_library_or_launcher(file: str) -> bool:
+    return bool(_LIBRARY_FILE.search(file) or _LAUNCHER_FILE.search(file))
 
 
 def nearest_own(symbols: Symbols, more_packages: frozenset[str] = frozenset()) -> I64:
@@ -139,10 +143,10 @@ def node_sites(symbols: Symbols, nodes: I64) -> list[CallSite]:
     locations = locations[offsets[locations] < offsets[locations + 1]]
     lines = offsets[locations]
     functions = symbols.line_function[lines]
-    names, files = symbols.function_name[functions].tolist(), symbols.function_filename[functions].tolist()
-    strings = {index: symbols.string(index) for index in {*names, *files}}
-    rows = zip(locations.tolist(), names, files, symbols.line_number[lines].tolist(), strict=True)
-    sites = {location: CallSite(strings[name], strings[file], max(line, 0)) for location, name, file, line in rows}
+    names = symbols.strings_at(symbols.function_name[functions])
+    files = symbols.strings_at(symbols.function_filename[functions])
+    rows = zip(names, files, np.maximum(symbols.line_number[lines], 0).tolist(), strict=True)
+    sites = dict(zip(locations.tolist(), map(CallSite._make, rows), strict=True))
     return [sites.get(location, NO_SITE) for location in node_locations.tolist()]
 
 

@@ -83,6 +83,13 @@ class Symbols:
         start, end = int(self.string_offsets[index]), int(self.string_offsets[index + 1])
         return self.string_bytes[start:end].tobytes().decode("utf-8", "replace")
 
+    def strings_at(self, indexes: U32) -> list[str]:
+        """Return the strings at ``indexes``. Equal indexes share one string."""
+        spans = list(zip(self.string_offsets[indexes].tolist(), self.string_offsets[indexes + 1].tolist(), strict=True))
+        whole = self.string_bytes.data
+        decoded = {(start, end): str(whole[start:end], "utf-8", "replace") for start, end in set(spans)}
+        return [decoded[span] for span in spans]
+
     def strings(self) -> list[str]:
         """Return all strings decoded, in index order."""
         whole = self.string_bytes.tobytes()

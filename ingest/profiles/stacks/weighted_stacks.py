@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -73,8 +73,7 @@ class StackIndex:
         return [tuple(site for site in chain if site.function) for chain in chains]
 
 
-@dataclass(frozen=True, slots=True)
-class WeightedStacks:
+class WeightedStacks(msgspec.Struct, frozen=True):
     """Some stacks of one profile, each with a value."""
 
     index: StackIndex
