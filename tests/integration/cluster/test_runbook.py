@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,16 +24,13 @@ from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.cluster.slow_ingesters import SlowIngesters
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.slow,
-    pytest.mark.timeout(900),
-    pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool"),
-]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 PATIENCE_SECONDS = 240
 DAY_MS = 86_400_000
+WEB_THREADS = 8
 SETTINGS = {
     **OF_ANY_TIME,
     **QUICK,
@@ -40,6 +39,7 @@ SETTINGS = {
     "PHLARE_LOCAL_RETENTION_SECONDS": "0",
     "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
     "PHLARE_COMPACTION_INTERVAL_SECONDS": "2",
+    "PHLARE_WEB_THREADS": str(WEB_THREADS),
 }
 
 
@@ -48,6 +48,7 @@ class Scene:
     cluster: Cluster
     redis: QueueRedis  #: the queue Redis of ingester-0
     webhook: Script
+    slow: SlowIngesters
 
     def push(self, time_ms: int | None = None, mark: str = "mark") -> int:
         raw = marked_profile(mark, None if time_ms is None else time_ms * 1_000_000)
@@ -71,10 +72,12 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with ExitStack() as stack:
         redis, webhook = stack.enter_context(QueueRedis()), stack.enter_context(serving(ScriptedResponse(200)))
         own = {"PHLARE_QUEUE_REDIS_URLS": f"zone-a={redis.url}", "PHLARE_ALERT_WEBHOOK": webhook.url}
-        cluster = Cluster(folder / "data", environment={**SETTINGS, **own, **may_fill_up(folder, folder / "data/full")})
+        slow = SlowIngesters(folder / "python")
+        faults = slow.environment | may_fill_up(folder / "python", folder / "data/full")
+        cluster = Cluster(folder / "data", environment={**SETTINGS, **own, **faults})
         cluster.start()
         stack.callback(cluster.kill_everything)
-        yield Scene(cluster, redis, webhook)
+        yield Scene(cluster, redis, webhook, slow)
 
 
 class Watched:
@@ -124,6 +127,38 @@ def requests_fail(scene: Scene, alert: Watched) -> None:
         alert.fires()
         run_shell_line(scene.cluster, re.findall(r'Run "(phlareweb .+?)"', alert.type())[0])
         alert.ends()
+
+
+def overloaded(scene: Scene, alert: Watched) -> None:
+    def push_at_once(pushes: int = 12 * WEB_THREADS) -> None:
+        with ThreadPoolExecutor(pushes) as pool:
+            list(pool.map(lambda _: scene.push(), range(pushes)))
+
+    def is_named() -> bool:
+        push_at_once()
+        return b'"overload"' in scene.cluster.request("GET", "/api/v1/health")[1]
+
+    alert.use = push_at_once
+    scene.slow.delay("disk", 1.5, "ingester-0", "ingester-1", "ingester-2")
+    try:
+        alert.fires()
+        wait_for(is_named, 60, "health names the overload")
+        assert "overloaded" in alert.type()
+    finally:
+        scene.slow.heal()
+    alert.ends()
+
+
+def ingester_stalled(scene: Scene, alert: Watched) -> None:
+    alert.use = scene.push
+    scene.slow.delay("disk", math.inf, "ingester-0")
+    try:
+        alert.fires()
+        assert re.search(r"^ingester-0 +[1-9]", alert.type(1), re.MULTILINE)
+        assert "ingester-0 can be taken down" in alert.type()
+    finally:
+        scene.slow.heal()
+    alert.ends()
 
 
 def ingester_read_only(scene: Scene, alert: Watched) -> None:
@@ -270,15 +305,18 @@ STORIES = {
     for story in (
         requests_fail, ingester_read_only, redis_fills_up, ingester_away, ingester_not_ready, uploads_stopped,
         merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_away, messages_fail,
-        profiles_rejected, no_metrics,
+        overloaded, ingester_stalled, profiles_rejected, no_metrics,
     )
 }  # fmt: skip
 
 
+@pytest.mark.quick
 def test_every_alert_has_a_scenario() -> None:
     assert STORIES.keys() == set(re.findall(r"- alert: (\w+)", RULES.read_text("utf-8")))
 
 
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
 @pytest.mark.parametrize("name", STORIES)
 def test_an_alert_fires_on_its_fault_and_resolves_by_its_runbook(scene: Scene, name: str) -> None:
     scene.cluster.wait_until_whole(3)

@@ -21,5 +21,6 @@ def may_fill_up(folder: Path, mark: Path) -> dict[str, str]:
     """Return the environment of a cluster whose disks look nearly full while a trigger file exists. ``folder`` must
     outlive the cluster.
     """
-    (folder / "sitecustomize.py").write_text(_MODULE)
+    with (folder / "sitecustomize.py").open("a") as module:  # it may already have other faults
+        module.write(_MODULE)
     return {"PYTHONPATH": str(folder), "FULL_WHILE": str(mark)}
