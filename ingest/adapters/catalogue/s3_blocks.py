@@ -6,9 +6,14 @@ It uses short timeouts and boto3's default credential chain, and supports server
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+import shutil
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing
+from functools import partial
 from http import HTTPStatus
-from typing import Any
+from pathlib import Path
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 import boto3
@@ -16,13 +21,19 @@ import botocore.session
 from botocore.config import Config
 from botocore.exceptions import ClientError
 from storages.backends.s3 import S3Storage
-from storages.utils import clean_name
+
+from ingest.adapters.catalogue.storages_bucket import COPY_BYTES, StorageBucket
+from ingest.storage.files.bucket import check_key
+
+T = TypeVar("T")
 
 #: With botocore's defaults (60 s, five attempts), a hung server would block uploads and queries for five minutes.
 CONNECT_TIMEOUT_SECONDS = 5
 READ_TIMEOUT_SECONDS = 20
 #: Maximum attempts per request. Some callers retry on top of this; for example, uploads are retried indefinitely.
 ATTEMPTS = 2
+#: Idle connections that a process retains for its threads.
+POOL_SIZE = 32
 
 #: Host name suffixes of Amazon S3. If a suffix is missing from this list, only a checksum is disabled; TLS still
 #: protects the transfer.
@@ -46,36 +57,64 @@ class S3Blocks(S3Storage):
                 connect_timeout=CONNECT_TIMEOUT_SECONDS,
                 read_timeout=READ_TIMEOUT_SECONDS,
                 retries={"total_max_attempts": ATTEMPTS, "mode": "standard"},
+                max_pool_connections=POOL_SIZE,
             )
         )
+        self._resource: Any = None
+        self._resource_pid = 0
+        self._connecting = threading.Lock()
 
     @property
     def connection(self) -> Any:
-        """Return this thread's connection.
+        """Return the process's S3 resource. Its client is thread-safe, and retains connections and credentials.
 
-        The endpoint may come from boto3's own configuration, so the endpoint is known only once a connection exists. If
-        the endpoint does not belong to Amazon, the connection is recreated with optional checksums disabled.
+        django-storages has one per thread, so each short-lived thread would assume the role and connect again.
         """
-        connection = super().connection
-        client = connection.meta.client
-        if not is_amazon(client.meta.endpoint_url) and (missing := self._checksums_unset()):
-            self.client_config = self.client_config.merge(Config(**dict.fromkeys(missing, "when_required")))
-            del self._connections.connection
-            connection = super().connection
-        return connection
+        with self._connecting:
+            if self._resource_pid != os.getpid():
+                session = self._create_session()
+                has_credentials = session.get_credentials() is not None
+                self._resource = self._new_resource(session)
+                # A client never searches for credentials again, so one without any is not retained.
+                self._resource_pid = os.getpid() if has_credentials else 0
+            return self._resource
 
-    def read_part(self, name: str, start: int, size: int) -> bytes:
-        """Return ``size`` bytes of an object, starting at offset ``start``. Raises FileNotFoundError."""
-        key = self._normalize_name(clean_name(name))
+    @property
+    def bucket(self) -> Any:
+        """Return the bucket's resource. The base class would retain it, with a client that may lack credentials."""
+        return self.connection.Bucket(self.bucket_name)
+
+    def as_bucket(self) -> S3Bucket:
+        return S3Bucket(self)
+
+    def read_object(self, name: str, consume: Callable[[Any], T], **options: str) -> T:
+        """Send one GET request, and pass the stream of its body to ``consume``. Raises FileNotFoundError."""
         try:
             response = self.connection.meta.client.get_object(
-                Bucket=self.bucket_name, Key=key, Range=f"bytes={start}-{start + size - 1}"
+                Bucket=self.bucket_name, Key=self._normalize_name(name), **options
             )
-            return bytes(response["Body"].read())
         except ClientError as error:
             if error.response["ResponseMetadata"]["HTTPStatusCode"] == HTTPStatus.NOT_FOUND:
                 raise FileNotFoundError(name) from error
             raise
+        with closing(response["Body"]) as body:
+            return consume(body)
+
+    def list_pages(self, prefix: str, after: str) -> Iterator[list[str]]:
+        """Yield the names with a prefix, in folders of any depth. Each page is one request.
+
+        This uses version 1 of the listing API, which every S3-compatible store has.
+        """
+        root = self._normalize_name("")
+        position = {"Marker": root + after} if after else {}
+        while True:
+            page = self.connection.meta.client.list_objects(Bucket=self.bucket_name, Prefix=root + prefix, **position)
+            keys = [entry["Key"] for entry in page.get("Contents", ())]
+            yield [key.removeprefix(root) for key in keys]
+            if not page["IsTruncated"]:
+                return
+            # A page of a versioned bucket can be empty, if it had only deleted objects.
+            position = {"Marker": page.get("NextMarker") or keys[-1]}
 
     def check_access(self) -> None:
         """Raise unless the bucket is readable. If access is denied, the PermissionError names the missing
@@ -104,6 +143,25 @@ class S3Blocks(S3Storage):
             )
         return f"The credentials lack s3:GetObject on bucket {self.bucket_name}: its blocks cannot be read."
 
+    def _new_resource(self, session: boto3.Session) -> Any:
+        """Return a resource whose optional checksums are disabled, unless its endpoint belongs to Amazon.
+
+        The endpoint may come from boto3's own configuration, so it is known only once a resource exists.
+        """
+        create = partial(
+            session.resource,
+            "s3",
+            region_name=self.region_name,
+            use_ssl=self.use_ssl,
+            endpoint_url=self.endpoint_url,
+            verify=self.verify,
+        )
+        resource = create(config=self.client_config)
+        if not is_amazon(resource.meta.client.meta.endpoint_url) and (missing := self._checksums_unset()):
+            self.client_config = self.client_config.merge(Config(**dict.fromkeys(missing, "when_required")))
+            resource = create(config=self.client_config)
+        return resource
+
     def _checksums_unset(self) -> list[str]:
         """Return the checksum options that are set neither in the client configuration nor by the operator."""
         unset = [name for name in _CHECKSUMS if getattr(self.client_config, name) is None]
@@ -128,6 +186,48 @@ class S3Blocks(S3Storage):
             self.security_token or token_of(self.access_key, os.environ),
             region_name=self.region_name,
         )
+
+
+class S3Bucket(StorageBucket):
+    """Sends one request per read, and one per page of a listing.
+
+    Through Django's storage interface, a read takes three requests, and a listing one per folder.
+    """
+
+    _storage: S3Blocks
+
+    def get(self, key: str) -> bytes:
+        return self._read_object(key, lambda body: bytes(body.read()))
+
+    def read(self, key: str, start: int, size: int) -> bytes:
+        return self._read_object(key, lambda body: bytes(body.read()), Range=f"bytes={start}-{start + size - 1}")
+
+    def download(self, key: str, target: Path) -> None:
+        def copy(body: Any) -> None:
+            with target.open("wb") as sink:
+                shutil.copyfileobj(body, sink, COPY_BYTES)
+
+        self._read_object(key, copy)
+
+    def exists(self, key: str) -> bool:
+        check_key(key)
+        return self._call(key, lambda: bool(self._storage.exists(key)))
+
+    def size(self, key: str) -> int:
+        check_key(key)
+        return self._call(key, lambda: int(self._storage.size(key)))
+
+    def list(self, prefix: str, after: str = "") -> Iterator[str]:
+        if folder := prefix.rpartition("/")[0]:
+            check_key(folder)
+        pages = self._storage.list_pages(prefix, after)
+        while (keys := self._call(prefix, lambda: next(pages, None))) is not None:
+            # Consoles and file system drivers create empty objects that stand for folders.
+            yield from (key for key in keys if key and not key.endswith("/"))
+
+    def _read_object(self, key: str, consume: Callable[[Any], T], **options: str) -> T:
+        check_key(key)
+        return self._call(key, lambda: self._storage.read_object(key, consume, **options))
 
 
 def is_amazon(endpoint_url: str) -> bool:

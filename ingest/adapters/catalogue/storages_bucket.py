@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 #: Alias in ``STORAGES`` of the backend that holds blocks.
 BLOCKS_ALIAS = "blocks"
-_COPY_BYTES = 1 << 20
+COPY_BYTES = 1 << 20
 
 #: The errors with which backends report a missing object. An object also counts as missing if its key names a folder,
 #: or if a parent in its path is a file.
@@ -32,7 +32,7 @@ _MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
 _TRANSIENT_STATUSES = frozenset({408, 429})
 
 
-class StorageBucket:
+class StorageBucket(Bucket):
     """A bucket backed by a Django storage backend.
 
     The backend must overwrite an existing file instead of saving under a new name. Writes to an object store are
@@ -70,10 +70,6 @@ class StorageBucket:
 
     def read(self, key: str, start: int, size: int) -> bytes:
         """Return part of the object."""
-        read_part = getattr(self._storage, "read_part", None)
-        if read_part is not None:  # reading an S3 file would download the whole object
-            check_key(key)
-            return self._call(key, lambda: bytes(read_part(key, start, size)))
 
         def part(opened: File) -> bytes:
             opened.seek(start)
@@ -85,7 +81,7 @@ class StorageBucket:
         """Write the object to a local file."""
 
         def copy(opened: File) -> None:
-            chunks = opened.chunks(_COPY_BYTES)
+            chunks = opened.chunks(COPY_BYTES)
             first = next(chunks, b"")  # read first, so that a failure creates no target file
             with target.open("wb") as sink:
                 sink.write(first)
@@ -105,13 +101,13 @@ class StorageBucket:
         """Return the object's size in bytes."""
         return self._read(key, lambda opened: int(opened.size))
 
-    def list(self, prefix: str) -> Iterator[str]:
-        """Yield the keys that begin with ``prefix``, ascending."""
+    def list(self, prefix: str, after: str = "") -> Iterator[str]:
+        """Yield the keys that begin with ``prefix`` and are greater than ``after``, ascending."""
         folder = prefix.rpartition("/")[0]
         if folder:
             check_key(folder)
         found = self._call(prefix, lambda: sorted(self._walk(folder)))
-        return (key for key in found if key.startswith(prefix))
+        return (key for key in found if key.startswith(prefix) and key > after)
 
     def delete(self, key: str) -> None:
         """Remove the object."""
@@ -183,7 +179,8 @@ def blocks_bucket() -> Bucket:
     storage = storages[BLOCKS_ALIAS]
     if isinstance(storage, FileSystemStorage):
         return LocalBucket(Path(storage.location))
-    return StorageBucket(storage)
+    as_bucket: Callable[[], Bucket] | None = getattr(storage, "as_bucket", None)  # S3Blocks, which imports boto3
+    return as_bucket() if as_bucket else StorageBucket(storage)
 
 
 def check_block_storage() -> str:

@@ -13,6 +13,7 @@ import stat
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -56,8 +57,11 @@ class Bucket(Protocol):
     def size(self, key: str) -> int:
         """Return the object's size in bytes. Raises ObjectNotFoundError."""
 
-    def list(self, prefix: str) -> Iterator[str]:
-        """Yield the keys that start with ``prefix``, in ascending order. The prefix need not end at a ``/``."""
+    def list(self, prefix: str, after: str = "") -> Iterator[str]:
+        """Yield the keys that start with ``prefix`` and are greater than ``after``, in ascending order.
+
+        The prefix need not end at a ``/``. Keys are fetched as they are consumed, so a caller may stop early.
+        """
 
     def delete(self, key: str) -> None:
         """Delete the object, if it exists."""
@@ -122,16 +126,14 @@ class LocalBucket:
             raise ObjectNotFoundError(key)
         return status.st_size
 
-    def list(self, prefix: str) -> Iterator[str]:
+    def list(self, prefix: str, after: str = "") -> Iterator[str]:
         folder = prefix.rpartition("/")[0]
         if folder:
             check_key(folder)
         with _reporting(prefix):
-            names = [
-                f"{parent.relative_to(self._root).as_posix()}/{name}" if parent != self._root else name
-                for parent, name in _walk(self._root / folder)
-            ]
-        yield from sorted(name for name in names if name.startswith(prefix))
+            for key in _walk(self._root, f"{folder}/" if folder else "", prefix, after):
+                if not key.rpartition("/")[2].startswith("."):
+                    yield key
 
     def delete(self, key: str) -> None:
         path = self._path(key)
@@ -144,18 +146,19 @@ class LocalBucket:
                 fsync_dir(path.parent)
             self._remove_empty(path.parent)
 
-    def remove_stale_uploads(self, now_ns: int, min_age_ns: int) -> int:
-        """Delete the temporary files of interrupted uploads, and return how many were deleted.
+    def remove_stale_uploads(self, now_ns: int, min_age_ns: int, after: str = "", until: str | None = None) -> int:
+        """Delete the temporary files of interrupted uploads between two keys, and return how many were deleted.
 
         Files younger than ``min_age_ns`` are skipped, because their upload may still be running.
         """
         removed = 0
         with _reporting(""):
-            for path in self._root.rglob(f".*{TMP_SUFFIX}"):
-                with suppress(FileNotFoundError):
-                    if now_ns - path.stat().st_mtime_ns >= min_age_ns:
-                        path.unlink()
-                        removed += 1
+            for key in takewhile(lambda key: until is None or key <= until, _walk(self._root, "", "", after)):
+                if key.endswith(TMP_SUFFIX) and (path := self._root / key).name.startswith("."):
+                    with suppress(FileNotFoundError):
+                        if now_ns - path.stat().st_mtime_ns >= min_age_ns:
+                            path.unlink()
+                            removed += 1
         return removed
 
     def _path(self, key: str) -> Path:
@@ -219,12 +222,26 @@ class LocalBucket:
                 folder = folder.parent
 
 
-def _walk(folder: Path) -> Iterator[tuple[Path, str]]:
-    """Yield (parent, name) for each object below ``folder``, or nothing if it does not exist."""
-    for parent, _, names in os.walk(folder):
-        for name in names:
-            if not name.startswith("."):
-                yield Path(parent), name
+def _walk(root: Path, folder: str, prefix: str, after: str) -> Iterator[str]:
+    """Yield the files below ``folder`` in the order of their keys, including hidden ones.
+
+    ``folder`` is empty or ends with ``/``. Subfolders that cannot contain a wanted key are not opened.
+    """
+    try:
+        with os.scandir(root / folder) as entries:
+            # Links to folders are neither objects nor followed.
+            keys = [
+                f"{folder}{entry.name}/" if entry.is_dir() else folder + entry.name
+                for entry in entries
+                if not (entry.is_symlink() and entry.is_dir())
+            ]
+    except (*_MISSING, PermissionError):  # lost+found, for example
+        return
+    for key in sorted(key for key in keys if key.startswith(prefix) and (key > after or after.startswith(key))):
+        if key.endswith("/"):
+            yield from _walk(root, key, prefix, after)
+        elif key > after:
+            yield key
 
 
 @contextmanager

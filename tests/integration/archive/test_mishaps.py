@@ -24,7 +24,6 @@ import pytest
 
 import phlareweb
 from ingest.adapters.catalogue.s3_blocks import S3Blocks
-from ingest.adapters.catalogue.storages_bucket import StorageBucket
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from phlareweb.host import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, damage, merge, profile, upload
@@ -250,7 +249,7 @@ def test_backup_and_restore_lose_nothing_after_several_faults_with_postgresql_an
             with psycopg.connect(databases.direct, autocommit=True) as connection:
                 connection.execute(f"CREATE DATABASE {name}".encode())
             variables = {**s3.environment(name), "PHLARE_DATABASE_URL": f"{databases.direct.rpartition('/')[0]}/{name}"}
-            return Site(tmp_path / name, variables, StorageBucket(S3Blocks(**s3.options(name))))
+            return Site(tmp_path / name, variables, S3Blocks(**s3.options(name)).as_bucket())
 
         site, restored = remote_site("site"), remote_site("restored")
         site.fill()

@@ -14,7 +14,7 @@ from ingest.adapters.catalogue.s3_blocks import S3Blocks
 from ingest.adapters.catalogue.storages_bucket import StorageBucket
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
-from tests.support.cluster.s3_server import PAGE_KEYS, S3Server
+from tests.support.cluster.s3_server import BUCKET, PAGE_KEYS, S3Server
 
 pytestmark = pytest.mark.integration
 
@@ -38,11 +38,11 @@ def bucket(request: pytest.FixtureRequest, tmp_path: Path) -> Bucket:
         return StorageBucket(OverwritingMemory(location=str(tmp_path / "memory")))
     server: S3Server = request.getfixturevalue("s3")
     if request.param == "s3 below a prefix":
-        return StorageBucket(S3Blocks(**server.options(f"some/where/{next(_numbers)}")))
+        return S3Blocks(**server.options(f"some/where/{next(_numbers)}")).as_bucket()
     client = server.client
     for key in server.stored():
         client.delete_object(Bucket=server.options()["bucket_name"], Key=key)
-    return StorageBucket(S3Blocks(**server.options()))
+    return S3Blocks(**server.options()).as_bucket()
 
 
 @pytest.mark.quick
@@ -118,16 +118,35 @@ def test_keys_are_listed_in_order_below_any_prefix(bucket: Bucket) -> None:
     assert list(bucket.list("")) == sorted(keys)
     for prefix in ("a", "a/", "a/1", "a/1/", "a/1/x", "b/", "absent/", "absent/deeper/", "top"):
         assert list(bucket.list(prefix)) == sorted(key for key in keys if key.startswith(prefix)), prefix
+    for after in (*keys, "a", "a/1/", "a/3", "z"):
+        assert list(bucket.list("", after)) == sorted(key for key in keys if key > after), after
 
 
 @pytest.mark.quick
 def test_listing_follows_pagination(s3: S3Server) -> None:
-    bucket = StorageBucket(S3Blocks(**s3.options("pages")))
+    bucket = S3Blocks(**s3.options("pages")).as_bucket()
     client = s3.client
     for number in range(PAGE_KEYS + 1):
         client.put_object(Bucket=s3.options()["bucket_name"], Key=f"pages/t/{number:05d}", Body=b"")
     assert client.list_objects_v2(Bucket=s3.options()["bucket_name"], Prefix="pages/")["IsTruncated"]
     assert len(list(bucket.list("t/"))) == PAGE_KEYS + 1
+
+
+@pytest.mark.quick
+def test_a_read_is_one_request_and_a_listing_one_per_page(s3: S3Server, tmp_path: Path) -> None:
+    bucket = S3Blocks(**s3.options("counted")).as_bucket()
+    for number in range(PAGE_KEYS + 1):
+        s3.client.put_object(Bucket=BUCKET, Key=f"counted/t/{number}/a", Body=b"content")
+    s3.client.put_object(Bucket=BUCKET, Key="counted/t/", Body=b"")  # as the "Create folder" of a console does
+    s3.gate.requests.clear()
+    bucket.get("t/1/a")
+    bucket.read("t/1/a", 1, 2)
+    bucket.download("t/1/a", tmp_path / "copy")
+    bucket.size("t/1/a")
+    bucket.exists("t/1/a")
+    assert next(bucket.list("")) == "t/0/a"
+    assert len(list(bucket.list(""))) == PAGE_KEYS + 1
+    assert [method for method, _ in s3.gate.requests] == 3 * ["GET"] + 2 * ["HEAD"] + 3 * ["LIST"]
 
 
 @pytest.mark.quick
@@ -174,7 +193,7 @@ def test_a_storage_that_renames_instead_of_overwriting_is_rejected_and_leaves_no
 
 
 def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3: S3Server) -> None:
-    bucket = StorageBucket(S3Blocks(**s3.options("away")))
+    bucket = S3Blocks(**s3.options("away")).as_bucket()
     bucket.put("t/a", b"x")
     s3.gate.shut()
     calls: tuple[Callable[[], object], ...] = (
@@ -191,7 +210,7 @@ def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3
         assert not isinstance(caught.value, ObjectNotFoundError), "a server that is away says nothing of the object"
     s3.gate.open()
     assert bucket.get("t/a") == b"x"
-    elsewhere = StorageBucket(S3Blocks(**{**s3.options(), "bucket_name": "no-such-bucket"}))
+    elsewhere = S3Blocks(**{**s3.options(), "bucket_name": "no-such-bucket"}).as_bucket()
     with pytest.raises(BucketError) as caught:
         elsewhere.put("t/a", b"x")
     assert not caught.value.transient

@@ -43,6 +43,16 @@ from ingest.adapters.catalogue.storages_bucket import check_block_storage
 print(check_block_storage())
 """
 
+CHECK_IN_THREADS = """
+import threading, django
+django.setup()
+from ingest.adapters.catalogue.storages_bucket import check_block_storage
+for _ in range(3):
+    thread = threading.Thread(target=lambda: print(check_block_storage()))
+    thread.start()
+    thread.join()
+"""
+
 KEYS = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_SESSION_TOKEN": TOKEN}
 
 
@@ -134,6 +144,9 @@ def test_a_role_of_the_shared_configuration_is_assumed(store: StrictS3, block: P
     profile = {"AWS_CONFIG_FILE": str(tmp_path / "config"), "AWS_PROFILE": "work"}
     assert ship_and_read(store, block, profile) == "3\n0\n"
     assert store.assumed[0]["Action"] == "AssumeRole"
+    store.assumed.clear()
+    assert run(store, CHECK_IN_THREADS, profile).stdout == 3 * "S3, bucket profiles\n"
+    assert len(store.assumed) == 1, "the threads of a process share its credentials"
 
 
 def test_an_endpoint_configured_only_in_boto3_gets_no_amazon_checksums_either(store: StrictS3, block: Path) -> None:

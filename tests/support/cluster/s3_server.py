@@ -6,10 +6,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import socket
 import subprocess
 import sys
 import threading
+import time
 import urllib.error
 import urllib.request
 from functools import cached_property
@@ -24,10 +26,11 @@ KEY_ID, SECRET = "test-key", "test-secret"
 #: Keys per page of a listing. Amazon S3 returns 1000.
 PAGE_KEYS = 30
 _COPY_BYTES = 1 << 16
+_REQUEST_LINE = re.compile(rb"([A-Z]+) (/\S*) HTTP/1.1\r\n")
 
 
 class Gate:
-    """A TCP proxy that forwards connections while it is open."""
+    """A TCP proxy that forwards connections while it is open, and records their requests."""
 
     def __init__(self, target_port: int) -> None:
         self.port = free_port()
@@ -37,6 +40,9 @@ class Gate:
         self._connections: set[socket.socket] = set()
         self.is_flowing = threading.Event()  #: while it is cleared, connections hang
         self.is_flowing.set()
+        self.latency_seconds = 0.0  #: added to each request
+        self.requests: list[tuple[str, str]] = []  #: the method, or LIST, and the path of each request
+        self.accepted_connections = 0
 
     def open(self) -> None:
         """Accept connections."""
@@ -62,6 +68,9 @@ class Gate:
             except OSError:
                 return
             server = socket.create_connection(("127.0.0.1", self._target_port))
+            for connection in (client, server):
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.accepted_connections += 1
             with self._lock:
                 self._connections |= {client, server}
             for source, sink in ((client, server), (server, client)):
@@ -71,6 +80,10 @@ class Gate:
         with contextlib.suppress(OSError):
             while data := source.recv(_COPY_BYTES):
                 self.is_flowing.wait()
+                if request := _REQUEST_LINE.match(data):
+                    method, path = request[1].decode(), request[2].decode()
+                    self.requests.append(("LIST" if "prefix=" in path else method, path))
+                    time.sleep(self.latency_seconds)
                 sink.sendall(data)
         with self._lock:
             self._connections -= {source, sink}

@@ -154,9 +154,7 @@ class _Handler(BaseHTTPRequestHandler):
             return
         prefix = query.get("prefix", "")
         found = [key for key in sorted(self._store.objects) if key.startswith(prefix)]
-        folders = {prefix + key[len(prefix) :].partition("/")[0] + "/" for key in found if "/" in key[len(prefix) :]}
-        shown = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in found if "/" not in key[len(prefix) :])
-        shown += "".join(f"<CommonPrefixes><Prefix>{one}</Prefix></CommonPrefixes>" for one in sorted(folders))
+        shown = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in found if key > query.get("marker", ""))
         self._xml(f"<ListBucketResult><IsTruncated>false</IsTruncated>{shown}</ListBucketResult>")
 
     def _assume(self, form: dict[str, str]) -> None:

@@ -58,12 +58,12 @@ class MemoryBucket:
                 raise ObjectNotFoundError(key)
             return len(self.objects[key])
 
-    def list(self, prefix: str) -> Iterator[str]:
+    def list(self, prefix: str, after: str = "") -> Iterator[str]:
         folder = prefix.rpartition("/")[0]
         if folder:
             check_key(folder)
         with self._call("list", prefix):
-            keys = sorted(key for key in self.objects if key.startswith(prefix))
+            keys = sorted(key for key in self.objects if key.startswith(prefix) and key > after)
         yield from keys
 
     def delete(self, key: str) -> None:

@@ -117,6 +117,8 @@ def test_the_folder_behaves_like_the_dictionary(
             else:
                 bucket.delete(key)
     assert {key: local.get(key) for key in local.list("")} == memory.objects
+    for after in (*memory.objects, prefix):
+        assert list(local.list("", after)) == list(memory.list("", after))
     outcomes = []
     for bucket in (local, memory):
         try:
@@ -156,7 +158,9 @@ def test_an_unfinished_upload_is_no_object_and_is_removed_once_it_is_old(tmp_pat
     os.utime(left, ns=(1_000, 1_000))
     assert list(bucket.list("")) == ["t/1/a"]
     assert bucket.remove_stale_uploads(now_ns=1_999, min_age_ns=1_000) == 0
-    assert bucket.remove_stale_uploads(now_ns=2_000, min_age_ns=1_000) == 1
+    assert bucket.remove_stale_uploads(now_ns=2_000, min_age_ns=1_000, after="t/1/a") == 0
+    assert bucket.remove_stale_uploads(now_ns=2_000, min_age_ns=1_000, until="t/0/a") == 0
+    assert bucket.remove_stale_uploads(now_ns=2_000, min_age_ns=1_000, after="t/0/a", until="t/1/a") == 1
     assert not left.exists()
     assert bucket.get("t/1/a") == b"x"
 
