@@ -21,11 +21,12 @@ SQLITE_BUSY_TIMEOUT_SECONDS = 20
 #: and the default timeouts are 15 minutes with data in flight and two hours without.
 SILENCE_SECONDS = 20
 #: The idle time before the first TCP keepalive probe, and the interval between probes.
-_PROBE_SECONDS = 5
+PROBE_SECONDS = 5
 #: The connect timeout for PostgreSQL.
 _POSTGRESQL_CONNECT_SECONDS = 5
 
 _POSTGRESQL_SCHEMES = ("postgres", "postgresql")
+_AROUND_HOSTS = re.compile(r"(?P<before>[^/?#]*//([^/?#]*@)?)(?P<hosts>[^/?#]*)(?P<after>.*)")
 _REDIS_SCHEMES = ("redis", "rediss", "unix")
 #: A URL prefix that needs no escaping in any context.
 _BASE_PATH = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._~-]*)+", re.ASCII)
@@ -34,46 +35,61 @@ _BASE_PATH = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._~-]*)+", re.ASCII)
 def database(url: str, default_file: Path, variable: str, max_connections: int = 0) -> dict[str, Any] | Problem:
     """Return Django's database settings for ``url``. An empty URL means SQLite in ``default_file``.
 
-    Accepts ``postgresql://user:password@host:port/name?sslmode=...`` and ``sqlite:///absolute/path``.
+    Accepts ``postgresql://user:password@host:port,host:port/name?sslmode=...`` and ``sqlite:///absolute/path``.
     ``max_connections`` limits this process's PostgreSQL connections; 0 means one per thread.
     """
     if not url:
         return _sqlite(default_file)
     try:
-        parts = urlsplit(url)
-        port = parts.port
+        servers = [urlsplit(single_url) for single_url in _url_per_host(url)]
+        ports = [str(server.port or "") for server in servers]
     except ValueError:  # its message may contain part of the password
         return Problem(
             ProblemId.NOT_A_URL, variable, f"{variable}: the host or port of the URL cannot be read.", ESCAPES
         )
+    parts = servers[0]
     name = unquote(parts.path.removeprefix("/"))
     if parts.scheme == "sqlite" and name and not parts.netloc:
         return _sqlite(Path("/") / name)
     if parts.scheme not in _POSTGRESQL_SCHEMES or not name:
         hint = "Write postgresql://user:password@host:5432/name or sqlite:///absolute/path."
         return Problem(ProblemId.NOT_A_URL, variable, f"{variable} is not the URL of a database.", hint)
+    hosts = ",".join(unquote(server.hostname or "") for server in servers)
+    options = {**_postgresql_bounds(), **dict(parse_qsl(parts.query))}
+    if "," in options.get("host", hosts):
+        # libpq would take the first server that responds, even if it is a standby.
+        options.setdefault("target_session_attrs", "read-write")
     return {
         "ENGINE": "phlareweb.postgresql",
         "NAME": name,
         "USER": unquote(parts.username or ""),
         "PASSWORD": unquote(parts.password or ""),
-        "HOST": unquote(parts.hostname or ""),
-        "PORT": str(port or ""),
+        "HOST": hosts,
+        # A port after the last host only, as in `a,b:6432`, applies to all hosts.
+        "PORT": ",".join(ports) if any(ports[:-1]) else ports[-1],
         "MAX_CONNECTIONS": max_connections,
         "CONN_MAX_AGE": 0,  # after each request, the connection returns to the pool
         # A server-side cursor outlives its transaction, after which PgBouncer may reassign the connection.
         "DISABLE_SERVER_SIDE_CURSORS": True,
-        "OPTIONS": {**_postgresql_bounds(), **dict(parse_qsl(parts.query))},
+        "OPTIONS": options,
     }
+
+
+def _url_per_host(url: str) -> list[str]:
+    """Split a URL with comma-separated hosts, which ``urlsplit`` cannot parse, into one URL per host."""
+    match = _AROUND_HOSTS.fullmatch(url)
+    if match is None:
+        return [url]
+    return [f"{match['before']}{host}{match['after']}" for host in match["hosts"].split(",")]
 
 
 def _postgresql_bounds() -> dict[str, str]:
     """Return libpq's timeouts for an unresponsive server. The URL can override them."""
     return {
         "connect_timeout": str(_POSTGRESQL_CONNECT_SECONDS),
-        "keepalives_idle": str(_PROBE_SECONDS),
-        "keepalives_interval": str(_PROBE_SECONDS),
-        "keepalives_count": str(SILENCE_SECONDS // _PROBE_SECONDS - 1),
+        "keepalives_idle": str(PROBE_SECONDS),
+        "keepalives_interval": str(PROBE_SECONDS),
+        "keepalives_count": str(SILENCE_SECONDS // PROBE_SECONDS - 1),
         "tcp_user_timeout": str(SILENCE_SECONDS * 1000),
     }
 
@@ -123,9 +139,9 @@ def redis_socket_options(redis_url: str) -> dict[str, Any]:
     if urlsplit(redis_url).scheme == "unix":
         return {}
     wanted = {
-        "TCP_KEEPIDLE": _PROBE_SECONDS,
-        "TCP_KEEPINTVL": _PROBE_SECONDS,
-        "TCP_KEEPCNT": SILENCE_SECONDS // _PROBE_SECONDS - 1,
+        "TCP_KEEPIDLE": PROBE_SECONDS,
+        "TCP_KEEPINTVL": PROBE_SECONDS,
+        "TCP_KEEPCNT": SILENCE_SECONDS // PROBE_SECONDS - 1,
         "TCP_USER_TIMEOUT": SILENCE_SECONDS * 1000,  # milliseconds
     }
     options = {getattr(socket, name): value for name, value in wanted.items() if hasattr(socket, name)}

@@ -3,6 +3,10 @@
 A web process has hundreds of threads that occasionally query the database. One connection per thread would exceed
 PostgreSQL's connection limit. A thread returns its connection to the pool by closing it, after a request or before a
 long wait.
+
+Two rules let a process recover from a failover by itself. A connection to a read-only server is never reused, so the
+next one finds the new primary. And the server ends the transaction of a client that has vanished, so that its locks
+do not block the other processes.
 """
 
 from __future__ import annotations
@@ -11,15 +15,20 @@ import os
 import time
 from typing import Any
 
+from django.db import DatabaseError
 from django.db.backends.base.base import NO_DB_ALIAS
 from django.db.backends.postgresql import base
 from psycopg import Error, OperationalError
 from psycopg.pq import TransactionStatus
 
+from phlareweb.config.service_urls import PROBE_SECONDS, SILENCE_SECONDS
 from phlareweb.postgresql.pool import ConnectionPool, PoolTimeoutError
 
 #: How long a thread waits for a free connection. Connections are normally in use for milliseconds.
 WAIT_SECONDS = 10.0
+#: The longest pause between two statements of a transaction. TCP keepalive detects a vanished client sooner, but not
+#: one that is frozen or behind a proxy.
+IDLE_TRANSACTION_SECONDS = 60
 
 _pools: dict[tuple[str, ...], ConnectionPool] = {}
 # A forked child must not use its parent's connections.
@@ -36,13 +45,25 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return super().get_new_connection(conn_params)
         make = super().get_new_connection
         try:
-            return pool.take(lambda: make(conn_params), _responds)
+            return pool.take(lambda: make(conn_params), _accepts_writes)
         except PoolTimeoutError:
             most = self.settings_dict["MAX_CONNECTIONS"]
             raise OperationalError(
                 f"all {most} connections of this process were in use for {WAIT_SECONDS:.0f} s: raise "
                 "PHLARE_DATABASE_CONNECTIONS"
             ) from None
+
+    def _set_autocommit(self, autocommit: bool) -> None:
+        """Set the mode. Django turns autocommit off at the start of each transaction, which then gets its timeouts."""
+        super()._set_autocommit(autocommit)
+        if autocommit:
+            return
+        try:
+            with self.wrap_database_errors:
+                self.connection.execute(_transaction_timeouts())
+        except DatabaseError:
+            self.close()  # Django still takes the connection to be in autocommit mode, and would never roll back
+            raise
 
     def _close(self) -> None:
         pool, connection = self._shared(), self.connection
@@ -61,9 +82,22 @@ class DatabaseWrapper(base.DatabaseWrapper):
         return _pools.get(key) or _pools.setdefault(key, ConnectionPool(most, WAIT_SECONDS, time.monotonic))
 
 
-def _responds(connection: Any) -> bool:
+def _accepts_writes(connection: Any) -> bool:
     try:
-        connection.execute("SELECT 1")
+        return bool(connection.execute("SHOW transaction_read_only").fetchone() == ("off",))
     except Error:
         return False
-    return True
+
+
+def _transaction_timeouts() -> str:
+    """Return SQL that sets the server's timeouts for one transaction.
+
+    PgBouncer rejects them as connection parameters, and would pass a session's settings on to other clients.
+    """
+    timeouts = {
+        "tcp_keepalives_idle": PROBE_SECONDS,
+        "tcp_keepalives_interval": PROBE_SECONDS,
+        "tcp_user_timeout": SILENCE_SECONDS,
+        "idle_in_transaction_session_timeout": IDLE_TRANSACTION_SECONDS,
+    }
+    return "; ".join(f"SET LOCAL {name} = '{seconds}s'" for name, seconds in timeouts.items())

@@ -4,6 +4,7 @@ import socket
 from pathlib import Path
 
 import pytest
+from psycopg.conninfo import conninfo_to_dict
 
 from phlareweb.config import service_urls
 from phlareweb.config.env import Environment, Problem, ProblemId
@@ -41,6 +42,33 @@ def test_postgresql_url_is_parsed_and_percent_decoded():
 
 
 @pytest.mark.parametrize(
+    "hosts", ["a:1,b:2", "a:1,b", "a,b", "a:1,b,c:3", "[::1]:1,[fe80::2]:2,c:3", "%2Frun%2Fpostgresql:1,b:2"]
+)
+def test_several_hosts_are_parsed_as_libpq_does_and_only_the_primary_is_accepted(hosts):
+    url = f"postgresql://phlare:a,b%40@{hosts}/blocks?application_name=x,y"
+    database = service_urls.database(url, FILE, "PHLARE_DATABASE_URL")
+    assert not isinstance(database, Problem)
+    libpq = conninfo_to_dict(url)
+    assert database["HOST"] == libpq["host"]
+    assert database["PORT"] == (libpq["port"] if libpq["port"].strip(",") else "")
+    assert (database["USER"], database["PASSWORD"], database["NAME"]) == ("phlare", "a,b@", "blocks")
+    assert database["OPTIONS"]["target_session_attrs"] == "read-write"
+
+
+def test_a_port_after_the_last_host_only_applies_to_all_hosts():
+    database = service_urls.database("postgresql://a,b:6432/blocks", FILE, "PHLARE_DATABASE_URL")
+    assert not isinstance(database, Problem)
+    assert (database["HOST"], database["PORT"]) == ("a,b", "6432")
+
+
+@pytest.mark.parametrize(("rest", "expected"), [("a/blocks", None), ("a,b/blocks?target_session_attrs=any", "any")])
+def test_a_standby_is_accepted_if_it_is_the_only_host_or_the_url_allows_it(rest, expected):
+    database = service_urls.database(f"postgresql://{rest}", FILE, "PHLARE_DATABASE_URL")
+    assert not isinstance(database, Problem)
+    assert database["OPTIONS"].get("target_session_attrs") == expected
+
+
+@pytest.mark.parametrize(
     ("query", "milliseconds"),
     [
         pytest.param("", "20000", id="by default"),
@@ -75,6 +103,7 @@ def test_unix_socket_gets_no_socket_options():
         pytest.param("postgresql://host", id="no name"),
         pytest.param("postgresql://host:port/name", id="a port that is no number"),
         pytest.param("postgresql://user:secret/1@host/name", id="a password with a slash"),
+        pytest.param("postgresql://user:secret@a:1,b:port/name", id="a second port that is no number"),
         pytest.param("sqlite://", id="no file"),
         pytest.param("sqlite://relative.db", id="a relative file"),
         pytest.param("nonsense", id="not a URL"),
