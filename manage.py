@@ -9,7 +9,6 @@ from phlareweb.up import preload
 
 
 def main() -> None:
-    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
     if find_spec("django") is None:
         sys.exit(
             "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
@@ -17,6 +16,8 @@ def main() -> None:
     preload.prepare(sys.argv[1:])
     from phlareweb.launcher.manage import run
 
+    # The import above has removed the value of another project.
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
     run(sys.argv)
 
 

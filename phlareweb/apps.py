@@ -1,12 +1,26 @@
 """The project's own Django app, which provides the system checks for settings and the ``up`` command."""
 
+import sys
+
+import structlog
 from django.apps import AppConfig
+
+log = structlog.get_logger(__name__)
 
 
 class PhlarewebConfig(AppConfig):
-    """Registers the system checks."""
+    """Registers the system checks, and logs the environment variables that were ignored."""
 
     name = "phlareweb"
 
     def ready(self) -> None:
         import phlareweb.config.checks  # noqa: F401  registers on import, which needs the apps to be loaded
+
+        # Importing the module would change the environment of a program that is none of our entry points.
+        server_process = sys.modules.get("phlareweb.host.server_process")
+        if server_process and server_process.IGNORED_VARIABLES:
+            log.warning(
+                "variables_ignored",
+                names=",".join(server_process.IGNORED_VARIABLES),
+                hint="They are taken to be another application's. Use PHLARE_* variables to configure this server.",
+            )

@@ -6,11 +6,12 @@ web server refer to tasks by name. Processes that never run a compiled kernel th
 
 from __future__ import annotations
 
+import importlib
 import os
 import warnings
 from typing import Any
 
-from phlareweb.host import server_process  # noqa: F401
+from phlareweb.host import server_process
 
 # isort: split
 import django
@@ -23,6 +24,9 @@ from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.config.checks import reject_bad_environment
 
+if "REMAP_SIGTERM" in server_process.IGNORED_VARIABLES:
+    # The command `celery` has imported this module before ours, and the module reads the variable only once.
+    importlib.reload(importlib.import_module("billiard.common"))
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 # Celery would run all system checks in each worker, which imports the whole web application. Our own checks are run
 # below instead.

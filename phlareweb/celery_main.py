@@ -6,6 +6,9 @@ library. That costs 13 MiB and 0.1 s in each of five processes.
 
 from __future__ import annotations
 
+from phlareweb.host import server_process  # noqa: F401
+
+# isort: split
 import click
 from celery.bin.base import CLIContext
 from celery.bin.beat import beat

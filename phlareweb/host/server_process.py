@@ -1,6 +1,7 @@
 """Importing this module prepares a server process, whether ``up``, a service manager or a shell has started it.
 
-Entry points import it first: before ``ingest``, which it makes importable, and before numpy, which it configures.
+Entry points import it first: before ``ingest``, which it makes importable, and before the libraries whose environment
+variables it sets or removes. The profiler and ``phlare`` must never import it.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import os
 import sys
 from importlib import import_module
 
+from phlareweb.host.foreign_variables import foreign_variables
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.user_folders import user_cache_folder
 
@@ -43,7 +45,29 @@ def _tune_malloc() -> None:
             os.environ[name] = READ_AT_EXEC[name]
 
 
+def _remove_foreign_variables() -> list[str]:
+    """Remove the variables of other applications, also for child processes, and return their names."""
+    names = foreign_variables(os.environ, sys.path)
+    if _is_broker_on_command_line():
+        names = [name for name in names if name != "CELERY_BROKER_URL"]
+    for name in names:
+        del os.environ[name]
+    return names
+
+
+def _is_broker_on_command_line() -> bool:
+    """Return whether this is ``celery --broker URL``, which passes its option on as ``CELERY_BROKER_URL``."""
+    if "celery.bin.celery" not in sys.modules:
+        return False
+    import click
+
+    context = click.get_current_context(silent=True)
+    return context is not None and context.get_parameter_source("broker") is click.core.ParameterSource.COMMANDLINE
+
+
 sys.path.insert(0, str(HOME))
+#: Logged once logging is configured; see :mod:`phlareweb.apps`.
+IGNORED_VARIABLES = _remove_foreign_variables()
 if IS_INSTALLED:
     # The package directory may be read-only, and kernels cached there would remain after uninstalling.
     os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))

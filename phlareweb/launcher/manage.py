@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from phlareweb.host import local_servers, server_settings
+from phlareweb.host import local_servers, server_process, server_settings  # noqa: F401
 from phlareweb.host.data_dir import default_data_dir
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.local_servers import LocalServer
@@ -37,10 +37,7 @@ def run(argv: Sequence[str]) -> None:
     if list(argv[1:]) in ([], ["help"], ["--help"], ["-h"]):
         print(help_text())
         return
-    if IS_INSTALLED:
-        # The package directory may be read-only, and kernels cached there would remain after uninstalling.
-        os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
-    elif not os.environ.get("NUMBA_CACHE_DIR"):
+    if not IS_INSTALLED and not os.environ.get("NUMBA_CACHE_DIR"):
         share_kernels(HOME, user_cache_folder() / "kernels")
     if argv[1:2] == ["up"]:
         start_ahead()

@@ -1,13 +1,20 @@
-"""A role that is started by hand gets the same libraries and allocator settings as under ``up``."""
+"""A role that is started by hand gets the same libraries and allocator settings as under ``up``, and none obeys
+another application's variables.
+"""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
+
+from phlareweb.host.foreign_variables import foreign_variables
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port
 
 #: Frees a large array, which raises the default mmap threshold, and prints whether the next one is still mmapped.
 PROBE = """
@@ -30,3 +37,100 @@ def test_an_entry_point_prepares_its_process_in_any_folder(module: str, tmp_path
     command = [sys.executable, "-c", f"import {module}{PROBE}"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert done.stdout.split() == ["1", "1", "1"], done.stderr
+
+
+#: The shell of a team that has its own Django project. Nothing listens on its broker's socket.
+FOREIGN = {
+    "BROKER_URL": "redis+socket://theirs.sock",
+    "CELERY_BROKER_URL": "redis+socket://theirs.sock",
+    "CELERY_LOADER": "shop.loader:Loader",
+    "CELERY_RESULT_BACKEND": "django-db",
+    "DJANGO_SETTINGS_MODULE": "shop.settings",
+    "NUMBA_DISABLE_JIT": "1",
+    "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "cpp",
+    "PSYCOPG_IMPL": "c",
+    "REMAP_SIGTERM": "SIGQUIT",
+}
+RELIED_ON = {"AWS_PROFILE": "team", "PGSSLMODE": "require", "no_proxy": "*", "NUMBA_CPU_NAME": "generic"}
+#: Runs an entry point as ``python -m`` does, and prints what the libraries have made of the environment.
+ENTRY_PROBE = """
+import contextlib, io, json, os, runpy, sys
+sys.argv.pop(0)
+with contextlib.suppress(SystemExit), contextlib.redirect_stdout(io.StringIO()):
+    runpy.run_module(sys.argv[0], run_name="__main__")
+import billiard.common, django, numba
+from django.apps import apps
+from django.conf import settings
+from phlareweb.celery import app
+if not apps.ready:
+    django.setup()
+print(json.dumps({
+    "is_our_broker": app.conf.broker_url == settings.REDIS_URL,
+    "libraries": [app.conf.result_backend, numba.config.DISABLE_JIT, billiard.common.REMAP_SIGTERM],
+    "environment": dict(os.environ),
+}))
+"""
+
+
+def run_entry_point(command: str, folder: Path) -> tuple[dict[str, Any], str]:
+    """Return the output of the probe, and the log."""
+    environment = {**clean_environment(), **FOREIGN, **RELIED_ON, "PHLARE_DATA_DIR": str(folder)}
+    arguments = [sys.executable, "-c", ENTRY_PROBE, *command.split()]
+    done = subprocess.run(arguments, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout), done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "command",
+    [
+        "manage version",
+        "phlareweb.web_main --help",
+        "phlareweb.wsgi",
+        "phlareweb.celery_main worker --help",
+        "celery -A phlareweb worker --help",
+    ],
+)
+def test_an_entry_point_ignores_foreign_variables_and_logs_them_once(command: str, tmp_path: Path) -> None:
+    seen, log = run_entry_point(command, tmp_path)
+    assert seen["is_our_broker"]
+    assert seen["libraries"] == [None, 0, None]
+    assert FOREIGN.items().isdisjoint(seen["environment"].items())
+    assert RELIED_ON.items() <= seen["environment"].items()
+    (line,) = [json.loads(line) for line in log.splitlines() if "variables_ignored" in line]
+    assert line["names"].split(",") == sorted(FOREIGN)
+
+
+@pytest.mark.slow
+def test_a_broker_on_celerys_command_line_is_obeyed(tmp_path: Path) -> None:
+    seen, _ = run_entry_point("celery -A phlareweb --broker unix://chosen.sock inspect --help", tmp_path)
+    assert seen["environment"]["CELERY_BROKER_URL"] == "unix://chosen.sock"
+
+
+@pytest.mark.slow
+def test_a_profiled_program_keeps_its_variables(tmp_path: Path) -> None:
+    program = "import json, os, phlareweb.agent; print(json.dumps(dict(os.environ)))"
+    phlare = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
+    command = [*phlare, "run", "--output", str(tmp_path / "profile"), "--", sys.executable, "-c", program]
+    environment = {**clean_environment(), **FOREIGN, "PHLARE_URL": f"http://127.0.0.1:{free_port()}"}
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert FOREIGN.items() <= json.loads(done.stdout).items()
+
+
+@pytest.mark.parametrize(
+    ("file", "source", "expected"),
+    [
+        ("site/settings.py", "from phlareweb.settings import *", []),
+        ("site/settings/__init__.py", "from phlareweb.settings import *", []),
+        ("site/settings.py", "INSTALLED_APPS = ['phlareweb.agent']", ["DJANGO_SETTINGS_MODULE"]),
+        ("elsewhere.py", "from phlareweb.settings import *", ["DJANGO_SETTINGS_MODULE"]),
+    ],
+)
+def test_a_settings_module_is_used_only_if_it_extends_ours(
+    file: str, source: str, expected: list[str], tmp_path: Path
+) -> None:
+    (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / file).write_text(source)
+    assert foreign_variables({"DJANGO_SETTINGS_MODULE": "site.settings"}, [str(tmp_path)]) == expected

@@ -1,0 +1,57 @@
+"""Finds the environment variables that are meant for the user's own application, but that our libraries would obey.
+
+docs/reference/configuration.md lists them. When a pin in requirements.txt changes, search the library for ``environ``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+_SETTINGS_MODULE: Final = "phlareweb.settings"
+
+_IGNORED: Final = (
+    # Celery prefers these to any setting, and every option of its commands has one, such as CELERY_WORKER_QUEUES.
+    "CELERY_.*",
+    # The command `celery` copies these into CELERY_*.
+    "BROKER_URL|RESULT_BACKEND|LOADER|CONFIG_MODULE",
+    # SIGTERM would start Celery's cold shutdown, which abandons the running tasks.
+    "REMAP_SIGTERM",
+    # Kernels cannot run uncompiled, and their cache is not keyed by the compiler's options.
+    "NUMBA_.*",
+    # These select an implementation that is not installed, or a much slower one.
+    "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION|PSYCOPG_IMPL",
+    # These change the format of the messages between our processes.
+    "ARROW_PRE_0_15_IPC_FORMAT|ARROW_PRE_1_0_METADATA_VERSION",
+    # We use only the upper-case name, so our metrics would be added to the application's.
+    "prometheus_multiproc_dir",
+)
+_HONOURED: Final = (
+    # We and Celery set these for child processes.
+    "CELERY_SKIP_CHECKS|CELERY_LOG_(FILE|LEVEL|REDIRECT|REDIRECT_LEVEL)",
+    # The kernel cache takes these into account.
+    "NUMBA_CACHE_DIR|NUMBA_CPU_NAME|NUMBA_CPU_FEATURES",
+)
+
+
+def foreign_variables(environment: Mapping[str, str], import_path: Iterable[str]) -> list[str]:
+    """Return the sorted names of the variables that a server process must ignore."""
+    ignored, honoured = re.compile("|".join(_IGNORED)), re.compile("|".join(_HONOURED))
+    names = [name for name in environment if ignored.fullmatch(name) and not honoured.fullmatch(name)]
+    settings_module = environment.get("DJANGO_SETTINGS_MODULE", _SETTINGS_MODULE)
+    if settings_module != _SETTINGS_MODULE and not _extends_our_settings(settings_module, import_path):
+        names.append("DJANGO_SETTINGS_MODULE")
+    return sorted(names)
+
+
+def _extends_our_settings(module: str, import_path: Iterable[str]) -> bool:
+    """Return whether a module's source names our settings. Importing it would run the other application's code."""
+    stem = module.replace(".", "/")
+    for folder in import_path:
+        for name in (f"{stem}/__init__.py", f"{stem}.py"):
+            with suppress(OSError):
+                return _SETTINGS_MODULE.encode() in Path(folder, name).read_bytes()
+    return False
