@@ -42,6 +42,22 @@ class Channel(kombu.transport.redis.Channel):
         with suppress(redis.exceptions.OutOfMemoryError):
             super().queue_bind(*args, **options)
 
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        if self._awaits_ack(delivery_tag):
+            super().basic_ack(delivery_tag, multiple)
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        if self._awaits_ack(delivery_tag):
+            super().basic_reject(delivery_tag, requeue)
+
+    def _awaits_ack(self, delivery_tag: str) -> bool:
+        """Celery also acknowledges the messages of a ``no_ack`` queue, and kombu would retain their tags for ever."""
+        try:
+            self.qos.get(delivery_tag)
+        except KeyError:
+            return False
+        return True
+
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         named = {name: getattr(self, name) for name in _OPTIONS if getattr(self, name) is not None}
         options = pool_options(self.connection.client.hostname, db=0, **named)
