@@ -23,8 +23,9 @@ from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.jit.warm_up import warm_up_core_once
+from ingest.jobs import periodic, rules
 from ingest.storage.files.errors import NewerFormatError
-from ingest.wiring import operations, periodic, processes, queues, rules
+from ingest.wiring import ingester, processes, queues
 from ingest.wiring.consumers import IngesterConsumers
 from ring.errors import NameInUseError
 
@@ -74,7 +75,7 @@ class IngesterStep(bootsteps.StartStopStep):
 
     def start(self, parent: Any) -> None:
         """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
-        process = operations.ingester_process()
+        process = ingester.ingester_process()
         self._consumers = IngesterConsumers(parent)
         processes.get_ingester().queue_problem = self._consumers.queue_problem
         try:

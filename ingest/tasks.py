@@ -13,7 +13,10 @@ from ingest.adapters.cluster.redis_commands import CONTROL_TASK
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK
 from ingest.adapters.write_path.batch_writer import BARRIER_TASK, WRITE_TASK, PushMessage
-from ingest.wiring import compaction, debuginfo, operations, periodic, processes, receivers
+from ingest.application import receivers
+from ingest.application.debuginfo import READ_DEBUGINFO_TASK
+from ingest.jobs import compaction, debuginfo, periodic
+from ingest.wiring import ingester, processes
 from ring.core.desc import MAIN_REDIS
 
 MAINTAIN_TASK = "ingest.maintain"
@@ -31,14 +34,14 @@ def write(task: Task, batch_id: str, reply_to: str, payload_names: list[str]) ->
 
     The payloads and the ack are on the Redis that delivered the task.
     """
-    writer = operations.batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
+    writer = ingester.batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
     writer.store(PushMessage(batch_id, reply_to, payload_names))
 
 
 @shared_task(name=BARRIER_TASK, ignore_result=True)
 def write_barrier(name: str) -> None:
     """Notify this ingester, which is leaving, that the writes ahead of this task are stored."""
-    for writer in operations.batch_writers().values():
+    for writer in ingester.batch_writers().values():
         writer.pass_barrier(name)
 
 
@@ -59,7 +62,7 @@ def maintain(flush: bool) -> None:
 @shared_task(name=CONTROL_TASK, ignore_result=True)
 def control(order_name: str, reply_to: str) -> None:
     """Execute an operator's command."""
-    operations.execute_command(order_name, reply_to)
+    ingester.execute_command(order_name, reply_to)
 
 
 @shared_task(name=READ_BLOCKS_TASK, ignore_result=True)
@@ -117,7 +120,7 @@ def compact_job(job: int) -> None:
     compaction.carry_out(job)
 
 
-@shared_task(name=debuginfo.READ_TASK, ignore_result=True)
+@shared_task(name=READ_DEBUGINFO_TASK, ignore_result=True)
 def read_debuginfo(tenant: str, build_id: str) -> None:
     """Extract the symbols of an uploaded binary."""
     debuginfo.read(tenant, build_id)

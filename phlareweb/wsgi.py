@@ -38,7 +38,7 @@ from phlareweb.web.query_application import QueryApplication  # noqa: E402
 application: Any = PushApplication(QueryApplication(_site))
 _why_closed = None
 if settings.ROLE == "web" and compilation.progress() is not None:
-    from ingest.wiring.health_status import has_started
+    from ingest.application.health_status import has_started
     from phlareweb.web.starting_site import StartingSite
 
     application = StartingSite(application, has_started, compilation.progress)
@@ -47,11 +47,11 @@ if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
     log_warnings()
-    from ingest.wiring.health_status import get_health_watch
+    from ingest.application.health_status import get_health_watch
 
     get_health_watch()  # starts the background health checks
     if settings.INGEST.heartbeat_url:
-        from ingest.wiring.heartbeat import start_heartbeat
+        from ingest.jobs.heartbeat import start_heartbeat
 
         start_heartbeat()
     if settings.GRPC_PORT:

@@ -13,6 +13,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from ingest.access.types import Scope
+from ingest.application.own_metrics import collected
 from ingest.distributor.types import Outcome, PushResult
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
@@ -20,7 +21,6 @@ from ingest.profiles.suspects import Suspect
 from ingest.profiles.tenant_limits.limit_report import in_unit
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitKind
 from ingest.wiring.outcomes import record_request, record_shed_push
-from ingest.wiring.own_metrics import collected
 from ingest.wiring.tenants import get_tenant_settings
 
 _REQUEST_SECONDS = Histogram(

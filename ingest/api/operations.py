@@ -11,7 +11,7 @@ from django.views.decorators.http import require_safe
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
 from ingest.api.metrics import exposition
-from ingest.wiring.health_status import get_health_watch
+from ingest.application.health_status import get_health_watch
 
 _TEXT = "text/plain; charset=utf-8"
 

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from ingest.application.health_status import get_health_watch
 from ingest.operations.facts import conditions
 from ingest.operations.health_status import stop_risks
 from ingest.operations.outcomes import BUCKET_SECONDS, FAILED, MICROSECONDS, PUSHES, TOTAL, Counts
 from ingest.wiring import processes
-from ingest.wiring.health_status import get_health_watch
 
 
 def ring_document(with_tokens: bool) -> dict[str, Any]:

@@ -10,10 +10,10 @@ from typing import Any
 
 from django.conf import settings
 
+from ingest.application.health import all_components
+from ingest.application.health_status import get_health_watch, uptime_seconds
 from ingest.operations.health import Component, Health, worst
 from ingest.operations.health_status import HealthState
-from ingest.wiring.health import all_components
-from ingest.wiring.health_status import get_health_watch, uptime_seconds
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
 #: Maps the overall state to a component health. Components have no "degraded" state.

@@ -29,7 +29,7 @@ class HealthWatch:
         collect: Callable[[], HealthFacts],
         first: HealthFacts,
         speaks: Callable[[], bool] = lambda: True,
-        prepare: Callable[[], None] = lambda: None,
+        prepare: Callable[[], object] = lambda: None,
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
     ) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from ingest.application.incidents import get_check_status
 from ingest.ui.figures import as_datetime
 from ingest.ui.service_scope import ServiceScope
-from ingest.wiring.incidents import get_check_status
 
 
 def checks_tab(scope: ServiceScope) -> dict[str, Any]:

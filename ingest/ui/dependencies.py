@@ -14,6 +14,7 @@ from django.views.decorators.http import require_POST
 from ingest.api.access.credentials import actor_in, caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
+from ingest.application.incidents import name_destination
 from ingest.insights.service_stats.dependencies import Dependency, read_callees, read_callers
 from ingest.insights.service_stats.destinations import is_address
 from ingest.insights.service_stats.outcomes import outcomes_document
@@ -26,7 +27,6 @@ from ingest.time_units import MS_PER_SECOND
 from ingest.ui.figures import shown_duration, shown_number, shown_rate, shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.tenancy import tenants_of_page
-from ingest.wiring.incidents import name_destination
 
 #: Per table. A crawler has a destination for each site.
 _MAX_ROWS: Final = 100

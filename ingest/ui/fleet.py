@@ -20,6 +20,7 @@ from ingest.api.http.rejections import RequestRejectedError, flatten_errors
 from ingest.api.rest.serializers import SelectorQuery
 from ingest.api.rest.view import query_context
 from ingest.api.sources import check_complete
+from ingest.application.incidents import get_links
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.reader import PageReader
@@ -31,7 +32,6 @@ from ingest.querier.types import QueryRejectedError, QueryResult, Selection, Una
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
-from ingest.wiring.incidents import get_links
 
 T = TypeVar("T")
 

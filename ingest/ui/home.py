@@ -14,6 +14,8 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
+from ingest.application.findings import dismiss, get_findings, take_back
+from ingest.application.incidents import notifies_no_one
 from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.kinds import FINDING_LABELS, FindingKind
 from ingest.profiles.reasons import Rejection
@@ -27,8 +29,6 @@ from ingest.ui.incidents import incident_cards
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
-from ingest.wiring.findings import dismiss, get_findings, take_back
-from ingest.wiring.incidents import notifies_no_one
 
 
 @require_safe

@@ -16,6 +16,7 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.incidents import IncidentsQuery
+from ingest.application.incidents import get_history, get_incident, get_ongoing, get_silences
 from ingest.insights.findings.causes import Wait
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.wording import cause, duration, effects, headline, period_ms, plain, symptom_path
@@ -24,7 +25,6 @@ from ingest.querier.types import UnavailableError
 from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.ui.tenancy import with_tenant
-from ingest.wiring.incidents import get_history, get_incident, get_ongoing, get_silences
 
 #: An incident's further rows are folded away, so that several incidents fit on one screen.
 _MAX_OPEN_ROWS: Final = 4

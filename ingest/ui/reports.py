@@ -17,6 +17,7 @@ from rest_framework.serializers import Serializer, ValidationError
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
+from ingest.application.reports import get_explanation, get_report, get_style
 from ingest.insights.reports.comparison_document import comparison_document
 from ingest.insights.reports.document import Document
 from ingest.insights.reports.report_document import report_document
@@ -29,7 +30,6 @@ from ingest.time_units import MS_PER_WEEK
 from ingest.ui.service_frame import REPORT, frame_context
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
-from ingest.wiring.reports import get_explanation, get_report, get_style
 
 #: Number of past weeks that the page offers.
 _WEEKS: Final = 8

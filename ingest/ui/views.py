@@ -18,13 +18,13 @@ from ingest.api.http.rejections import rejection_response
 from ingest.api.rest.ring import rejection_of
 from ingest.api.ring_document import ring_document, with_shards
 from ingest.api.status_document import status_document, status_text
+from ingest.application.ring import get_ring_actions
 from ingest.operations.types import QueueAction
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.promql.evaluate import function_names
 from ingest.ui.files import file_context
 from ingest.ui.service_frame import FLAME_GRAPH, frame_context
 from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
-from ingest.wiring.operations import get_ring_actions
 
 #: The sides of a diff: their names in the API, their letters, and their roles.
 _SIDES = (("left", "A", "baseline"), ("right", "B", "comparison"))

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import time
-
 from ingest.adapters.alerting.verdict_records import OrmVerdicts
+from ingest.clock import unix_ms
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.insights.service_stats.reader import PageReader
@@ -24,4 +23,4 @@ def get_page_reader(tenants: tuple[str, ...]) -> PageReader:
 
 def get_verdicts() -> ReleaseVerdicts:
     """Return the stored verdicts on releases."""
-    return ReleaseVerdicts(processes.get_querier(), get_comparer(), OrmVerdicts(), lambda: time.time_ns() // 1_000_000)
+    return ReleaseVerdicts(processes.get_querier(), get_comparer(), OrmVerdicts(), unix_ms)

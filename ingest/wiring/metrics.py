@@ -23,24 +23,26 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.metrics.samples import identity_of, labels_of
 from ingest.wiring import processes
-from ingest.wiring.once import once
+from ingest.wiring.singleton import singleton
 
 
-def _querier() -> Querier:
+@singleton
+def _get_metrics_querier() -> Querier:
     metrics = OrmMetrics(processes.get_rollback_guard())
-    return once("metrics_querier", lambda: processes.get_querier().over(metrics, metrics.deletions))
+    return processes.get_querier().over(metrics, metrics.deletions)
 
 
 def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request."""
     process_state = ProcessStateMetrics(ProcessStateReader(processes.get_querier()), get_duration_history())
     profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants, process_state)
-    return AllMetrics(profiles, StoredSamples(_querier, tenants))
+    return AllMetrics(profiles, StoredSamples(_get_metrics_querier, tenants))
 
 
+@singleton
 def get_duration_history() -> DurationHistory:
     """Return this process's cache of past durations, against which running calls are judged."""
-    return once("duration_history", DurationHistory)
+    return DurationHistory()
 
 
 def get_call_reader() -> CallReader:
@@ -53,13 +55,14 @@ def get_comparer() -> PerCallComparer:
     return PerCallComparer(processes.get_querier(), get_call_reader())
 
 
+@singleton
 def get_results_cache() -> ResultsCache:
     """Return this process's results cache for range queries."""
-    return once("kept_steps", lambda: ResultsCache(_state, time.monotonic))
+    return ResultsCache(_state, time.monotonic)
 
 
 def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
-    if start_ms <= 0 or not _querier().reads_all_of(Selection((tenant,), (), None, start_ms, end_ms)):
+    if start_ms <= 0 or not _get_metrics_querier().reads_all_of(Selection((tenant,), (), None, start_ms, end_ms)):
         return None
     ring = processes.get_ring()
     revision = ring.revision
@@ -76,7 +79,7 @@ def count_deletable(sel: Selection) -> tuple[int, bool]:
     """Return how many metric samples a deletion of `sel` would remove, and whether that count is complete."""
     if not names_metrics(sel.conditions):
         return 0, True
-    return StoredSamples(_querier, sel.tenants).count(sel.conditions, sel.start_ms, sel.end_ms)
+    return StoredSamples(_get_metrics_querier, sel.tenants).count(sel.conditions, sel.start_ms, sel.end_ms)
 
 
 def store_samples(tenant: str, series: Series) -> PushResult:

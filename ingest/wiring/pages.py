@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import time
-
 from ulid import ULID
 
 from ingest.adapters.tenants.orm_adhoc import OrmAdHocProfiles
 from ingest.adapters.tenants.orm_page_settings import OrmPageSettings
-from ingest.wiring.once import once
+from ingest.clock import unix_ms
+from ingest.wiring.singleton import singleton
 
 
+@singleton
 def get_page_settings() -> OrmPageSettings:
     """Return the store of per-tenant UI settings."""
-    return once("page_settings", OrmPageSettings)
+    return OrmPageSettings()
 
 
+@singleton
 def get_adhoc_profiles() -> OrmAdHocProfiles:
     """Return the store of ad-hoc profile uploads."""
-    return once("adhoc_profiles", lambda: OrmAdHocProfiles(lambda: time.time_ns() // 1_000_000, lambda: str(ULID())))
+    return OrmAdHocProfiles(unix_ms, lambda: str(ULID()))

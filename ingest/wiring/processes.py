@@ -1,7 +1,6 @@
 """Builds the core objects of each process from the settings, on first use.
 
-Only :mod:`ingest.wiring` knows all the concrete classes. Nothing is built at import time, so a process pays only for
-what it uses.
+Nothing is built at import time, so a process pays only for what it uses.
 """
 
 from __future__ import annotations
@@ -42,7 +41,6 @@ from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, wr
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
-from ingest.adapters.redis.task_publisher import send_task
 from ingest.adapters.write_path.format_schedule import FormatSchedule
 from ingest.adapters.write_path.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.write_path.redis_acks import AckReader
@@ -52,11 +50,13 @@ from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.adapters.write_path.redis_shards import RedisShardMonitor
 from ingest.adapters.write_path.redis_totals import RedisTotals
 from ingest.adapters.write_path.sharded_publisher import RedisShard, ShardedPublisher
+from ingest.clock import unix_ms
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Publisher
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
+from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.ingester_lock import IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
@@ -74,9 +74,8 @@ from ingest.querier.service import Querier
 from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
-from ingest.wiring.once import once as _once
-from ingest.wiring.once import override as _override
 from ingest.wiring.outcomes import record_ack
+from ingest.wiring.singleton import singleton
 from ingest.wiring.symbolization import get_native_names
 from ingest.wiring.tenants import get_redis_of_copies
 from ring.client import RingClient
@@ -95,16 +94,14 @@ RING_CHECK_SECONDS = 5
 #: Disk space for local copies of blocks from a remote bucket.
 BLOCK_CACHE_BYTES = 2 << 30
 
-#: For tests, see :mod:`ingest.wiring.once`.
-override = _override
-
 
 # ------------------------------------------------------------------------------------------------------------ shared
 
 
+@singleton
 def get_redis() -> redis.Redis:
     """Return the shared Redis client. Use it only for commands that return well within its timeout."""
-    return _once("redis", lambda: _redis(REDIS_TIMEOUT_SECONDS))
+    return _redis(REDIS_TIMEOUT_SECONDS)
 
 
 def _redis(timeout_seconds: float, **options: Any) -> redis.Redis:
@@ -122,24 +119,24 @@ def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redi
 
 def queue_clients() -> Mapping[str, redis.Redis]:
     """Return one monitoring client for each Redis server that may have push queues, keyed by server name."""
-    urls = settings.QUEUE_REDIS_URLS
-    others = _once("queue_clients", lambda: {name: named_redis(name, MONITOR_TIMEOUT_SECONDS) for name in urls})
-    return {MAIN_REDIS: get_redis(), **others}
+    return {MAIN_REDIS: get_redis(), **_get_other_queue_clients()}
 
 
+@singleton
+def _get_other_queue_clients() -> Mapping[str, redis.Redis]:
+    return {name: named_redis(name, MONITOR_TIMEOUT_SECONDS) for name in settings.QUEUE_REDIS_URLS}
+
+
+@singleton
 def get_ring() -> RingClient:
     """Return this process's view of the ring, which a background thread refreshes."""
-
-    def build() -> RingClient:
-        # This client mostly listens, so it needs health checks to notice a failover.
-        redis_of_ring = _redis(REDIS_TIMEOUT_SECONDS, health_check_interval=RING_CHECK_SECONDS)
-        client = RingClient(redis_of_ring, settings.RING)
-        client.start()
-        # Requests arrive as soon as the process listens, and would otherwise see an empty ring.
-        client.wait_for_first_read(REDIS_TIMEOUT_SECONDS)
-        return client
-
-    return _once("ring", build)
+    # This client mostly listens, so it needs health checks to notice a failover.
+    redis_of_ring = _redis(REDIS_TIMEOUT_SECONDS, health_check_interval=RING_CHECK_SECONDS)
+    client = RingClient(redis_of_ring, settings.RING)
+    client.start()
+    # Requests arrive as soon as the process listens, and would otherwise see an empty ring.
+    client.wait_for_first_read(REDIS_TIMEOUT_SECONDS)
+    return client
 
 
 # Defined in a separate module, because lightweight processes need them too.
@@ -165,29 +162,34 @@ def get_placement() -> RingPlacement:
     return RingPlacement(get_ring(), get_tenant_settings().write_size, partial(catch_up, get_ring()))
 
 
+@singleton
 def get_write_times() -> WriteTimes:
     """Return the tracker of recent metric writes.
 
     An ingester's commit waits until the tracker has recorded the write, but succeeds even if recording fails.
     """
     timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
-    return _once("write_times", lambda: WriteTimes(_redis(timeout_seconds), time.monotonic))
+    return WriteTimes(_redis(timeout_seconds), time.monotonic)
 
 
+@singleton
 def get_catalogue() -> OrmCatalogue:
     """Return the catalogue of blocks in the bucket."""
-    return _once("catalogue", lambda: OrmCatalogue(get_rollback_guard()))
+    return OrmCatalogue(get_rollback_guard())
 
 
+@singleton
 def get_rollback_guard() -> RollbackGuard:
     """Return the guard that this process's storage checks update, and that its queries consult."""
-    return _once("rollback_guard", RollbackGuard)
+    return RollbackGuard()
 
 
 # --------------------------------------------------------------------------------------------------------------- web
 
 
-def _build_distributor() -> Distributor:
+@singleton
+def get_distributor() -> Distributor:
+    """Return the distributor of this process."""
     formats = FormatSchedule(RedisCopy(get_redis_of_copies(), "storage_format", int))
     formats.start()
     return Distributor(
@@ -206,14 +208,11 @@ def _build_distributor() -> Distributor:
     )
 
 
-#: Returns the distributor of this process.
-get_distributor = partial(_once, "distributor", _build_distributor)
-
-
+@singleton
 def get_shared_limits() -> RedisLimits:
     """Return the tenant limits that all distributors share."""
     # Pushes wait for this client, and proceed if it times out.
-    return _once("shared_limits", lambda: RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS)))
+    return RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS))
 
 
 def redis_rejection() -> Callable[[], Rejection | None]:
@@ -226,34 +225,29 @@ def redis_rejection() -> Callable[[], Rejection | None]:
 
 def get_queue_redises() -> RedisShardMonitor | None:
     """Return the monitor of all Redis servers with push queues, or None if only the main Redis is configured."""
-
-    def build() -> RedisShardMonitor:
-        ring = get_ring()
-        made = RedisShardMonitor(queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.ring)
-        made.start()
-        return made
-
-    return _once("queue_redises", build) if settings.QUEUE_REDIS_URLS else None
+    return _get_shard_monitor() if settings.QUEUE_REDIS_URLS else None
 
 
+@singleton
+def _get_shard_monitor() -> RedisShardMonitor:
+    ring = get_ring()
+    monitor = RedisShardMonitor(queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.ring)
+    monitor.start()
+    return monitor
+
+
+@singleton
 def _get_redis_memory() -> RedisMemory:
     """Return the memory monitor for a setup with a single Redis."""
-
-    def build() -> RedisMemory:
-        ring = get_ring()
-        memory = RedisMemory(get_redis(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.topology.ids)
-        memory.start()
-        return memory
-
-    return _once("redis_memory", build)
+    ring = get_ring()
+    memory = RedisMemory(get_redis(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.topology.ids)
+    memory.start()
+    return memory
 
 
+@singleton
 def get_batcher() -> Batcher:
     """Return the batcher that sends this process's pushes to the ingesters."""
-    return _once("batcher", _build_batcher)
-
-
-def _build_batcher() -> Batcher:
     several = get_queue_redises()
     if several is None:
         publisher = _publisher(MAIN_REDIS, _get_redis_memory())
@@ -295,19 +289,16 @@ def _read_acks(name: str, publisher: RedisPublisher, deliver: Callable[[Ack], No
     AckReader(client, publisher.reply_key, deliver, publisher.take_discarded).start()
 
 
+@singleton
 def get_querier() -> Querier:
     """Return the querier of this process."""
-    return _once("querier", _build_querier)
-
-
-def _build_querier() -> Querier:
     config = settings.INGEST
     readers = get_readers()
     sources = RedisSources(get_redis(), read_address, readers.has_stopped)
     minimized = None
     if config.query_hedge_seconds > 0:
         minimized = MinimizedReads(sources, config.query_hedge_seconds, config.zone)
-    gatherer = QueryFanout(
+    fanout = QueryFanout(
         readers,
         sources,
         get_catalogue(),
@@ -318,9 +309,9 @@ def _build_querier() -> Querier:
         RollupQuerier(OrmRollups(), blocks_bucket(), config.rollup_labels),
     )
     return Querier(
-        gatherer,
+        fanout,
         get_limits,
-        lambda: time.time_ns() // 1_000_000,
+        unix_ms,
         get_native_names(),
         at_once,
         FunctionComparer,
@@ -328,22 +319,19 @@ def _build_querier() -> Querier:
     )
 
 
+@singleton
 def get_history() -> History:
     """Return the querier for the long-term history of functions."""
-
-    def build() -> History:
-        config = settings.INGEST
-        return History(
-            OrmRollups(get_rollback_guard()),
-            blocks_bucket(),
-            config.rollup_labels,
-            round(config.upload_seconds * 1000),
-            lambda: time.time_ns() // 1_000_000,
-            config.query_deadline_seconds,
-            time.monotonic,
-        )
-
-    return _once("history", build)
+    config = settings.INGEST
+    return History(
+        OrmRollups(get_rollback_guard()),
+        blocks_bucket(),
+        config.rollup_labels,
+        round(config.upload_seconds * 1000),
+        unix_ms,
+        config.query_deadline_seconds,
+        time.monotonic,
+    )
 
 
 def get_releases() -> Releases:
@@ -361,20 +349,15 @@ def get_readers() -> RingReaders:
     return RingReaders(get_ring(), get_tenant_settings(), PendingUploads(get_redis()), config.shard_lookback_seconds)
 
 
+@singleton
 def get_ring_view() -> RingView:
     """Return the view of the ring for pages."""
-    return _once(
-        "ring_view",
-        lambda: RingView(get_ring(), get_redis(), settings.INGEST.payload_keep_seconds, get_queue_redises()),
-    )
+    return RingView(get_ring(), get_redis(), settings.INGEST.payload_keep_seconds, get_queue_redises())
 
 
-def warm_up() -> None:
+@singleton
+def warm_up() -> bool:
     """Load the kernels once, before the first request needs them."""
-    _once("warm", _warm_up)
-
-
-def _warm_up() -> bool:
     warm_up_core_once()
     freeze_loaded_objects()
     return True
@@ -400,9 +383,10 @@ def freeze_loaded_objects() -> None:
 # ---------------------------------------------------------------------------------------------------------- ingester
 
 
+@singleton
 def get_ingester() -> Ingester:
     """Return the ingester of this process."""
-    return _once("ingester", lambda: build_ingester(settings.INGEST.instance_id, ingester_directory()))
+    return build_ingester(settings.INGEST.instance_id, ingester_directory())
 
 
 def build_ingester(instance: str, directory: Path) -> Ingester:
@@ -457,34 +441,25 @@ def _die(error: BaseException) -> None:
     os._exit(70)
 
 
+@singleton
 def ingester_worker() -> IngesterWorker:
     """Return the worker for reads and maintenance of this ingester."""
-    return _once("ingester_worker", lambda: IngesterWorker(get_ingester(), get_redis()))
+    return IngesterWorker(get_ingester(), get_redis())
 
 
 # ---------------------------------------------------------------------------------------------------- general worker
 
 
+@singleton
 def block_worker() -> BlockWorker:
     """Return the worker that reads blocks of the bucket."""
-
-    def build() -> BlockWorker:
-        storage = storages[BLOCKS_ALIAS]
-        root = Path(storage.location) if isinstance(storage, FileSystemStorage) else None
-        # The folder is ours only while its lock is held, so cache the lock for the life of the process.
-        _, folder = _once("block_cache_folder", lambda: claim_folder(settings.INGEST.data_dir / "block-cache"))
-        return BlockWorker(BlockCache(blocks_bucket(), root, folder, BLOCK_CACHE_BYTES), get_redis(), count_read)
-
-    return _once("block_worker", build)
+    storage = storages[BLOCKS_ALIAS]
+    root = Path(storage.location) if isinstance(storage, FileSystemStorage) else None
+    _, folder = _get_block_cache_folder()
+    return BlockWorker(BlockCache(blocks_bucket(), root, folder, BLOCK_CACHE_BYTES), get_redis(), count_read)
 
 
-def request_maintenance(flush: bool) -> tuple[str, ...]:
-    """Make every ingester write its due heads to blocks, and upload its blocks.
-
-    With ``flush``, all heads are written, whether or not they are due. Returns the ids of the ingesters. Raises
-    redis.RedisError if the messages cannot be sent.
-    """
-    instances = tuple(instance.id for instance in get_ring().snapshot.instances)
-    for instance in instances:
-        send_task(get_redis(), "ingest.maintain", [flush], read_address(instance))
-    return instances
+@singleton
+def _get_block_cache_folder() -> tuple[DirectoryLock, Path]:
+    """The folder is ours only while its lock is held, so the lock lives as long as the process."""
+    return claim_folder(settings.INGEST.data_dir / "block-cache")

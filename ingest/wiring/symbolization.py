@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import structlog
@@ -12,8 +11,9 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.files.reader_processes import ReaderLimits, ReaderProcesses
 from ingest.adapters.files.symbol_reader import find_frames
+from ingest.clock import unix_ms
 from ingest.debuginfo.symbol_cache import SymbolCache
-from ingest.wiring.once import once
+from ingest.wiring.singleton import singleton
 
 log = structlog.get_logger(__name__)
 
@@ -27,22 +27,20 @@ _LIMITS = ReaderLimits(
 )
 
 
+@singleton
 def get_symbol_readers() -> ReaderProcesses:
     """Return the pool of subprocesses that parse debug information."""
     folder = Path(settings.BASE_DIR)
-    return once("symbol_readers", lambda: ReaderProcesses(folder, _LIMITS, "ingest.adapters.files.symbol_reader"))
+    return ReaderProcesses(folder, _LIMITS, "ingest.adapters.files.symbol_reader")
 
 
+@singleton
 def get_native_names() -> SymbolCache:
     """Return the cache that symbolizes native addresses."""
-
-    def build() -> SymbolCache:
-        return SymbolCache(
-            OrmDebugFiles(),
-            blocks_bucket(),
-            lambda symbols, places: get_symbol_readers().call(find_frames, symbols, places),
-            lambda: time.time_ns() // 1_000_000,
-            lambda build_id, problem: log.warning("symbols_not_read", build_id=build_id, problem=problem),
-        )
-
-    return once("native_names", build)
+    return SymbolCache(
+        OrmDebugFiles(),
+        blocks_bucket(),
+        lambda symbols, places: get_symbol_readers().call(find_frames, symbols, places),
+        unix_ms,
+        lambda build_id, problem: log.warning("symbols_not_read", build_id=build_id, problem=problem),
+    )

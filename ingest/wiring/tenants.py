@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 import redis
 from django.conf import settings
 
@@ -12,18 +10,17 @@ from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.profiles.limits import Limits
-from ingest.wiring.once import once
+from ingest.wiring.singleton import singleton
 
 #: If Redis is unavailable, the polling threads block for twice this long.
 _COPY_TIMEOUT_SECONDS = 1.0
 
 
+@singleton
 def get_redis_of_copies() -> redis.Redis:
     """Return the client for the Redis copies of API tokens and tenant settings, which originate in the database."""
     seconds = _COPY_TIMEOUT_SECONDS
-    return once(
-        "redis_of_copies", lambda: redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS)
-    )
+    return redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS)
 
 
 def get_limits(tenant: str) -> Limits:
@@ -31,7 +28,9 @@ def get_limits(tenant: str) -> Limits:
     return get_tenant_settings().limits(tenant)
 
 
-def _build_tenant_settings() -> TenantSettings:
+@singleton
+def get_tenant_settings() -> TenantSettings:
+    """Return the cache of tenant settings, which a background thread refreshes."""
     copy = None
     if settings.ROLE in ("web", "ingester"):  # other roles cannot work without the database anyway
         copy = RedisCopy(get_redis_of_copies(), "tenant_settings", tenant_records.TenantRecords)
@@ -40,7 +39,3 @@ def _build_tenant_settings() -> TenantSettings:
     made = TenantSettings(settings.LIMITS, tenant_records, notes_default=settings.ROLE == "web", copy=copy)
     made.start()
     return made
-
-
-#: Returns the cache of tenant settings, which a background thread refreshes.
-get_tenant_settings = partial(once, "tenant_settings", _build_tenant_settings)

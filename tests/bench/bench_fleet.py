@@ -59,7 +59,7 @@ _COMPARED_QUERIES = (
 #: Plans the compaction jobs that are due in three hours. The server's worker runs them.
 _PLAN_LATER = """
 import time
-from ingest.wiring import compaction
+from ingest.jobs import compaction
 compaction.OrmCompaction.now_ns = lambda _: time.time_ns() + 3 * 3600 * 10**9
 compaction.plan()
 """

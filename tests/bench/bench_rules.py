@@ -33,14 +33,14 @@ from msgspec import msgpack, structs
 from ingest.adapters.alerting import rule_records
 from ingest.models import RuleGroup
 from ingest.alerting.rules.evaluation import last_evaluation_ms
-from ingest.wiring import rules
+from ingest.jobs import rules
 
 take = rule_records.take
-rules.once("rules_started", lambda: 0.0)  # as a worker that has run for long
+rules._get_rules_started_seconds.instance = 0.0  # as a worker that has run for long
 
 def timed(minutes):
     # The last minutes are due again. The clock stands still, so that a slow round has no more work than a quick one.
-    groups, now_ms = rules.groups_of(["anonymous"]), time.time_ns() // 10**6
+    groups, now_ms = rule_records.groups_of(["anonymous"]), time.time_ns() // 10**6
     for kept in groups:
         assert not [one.error for one in kept.states().values() if one.error], kept.states()
         until_ms = last_evaluation_ms(kept.group, now_ms) - minutes * 60_000

@@ -23,7 +23,7 @@ CREATE = """
 import json
 from django.contrib.auth.models import Group, User
 from ingest.access.types import Scope
-from ingest.wiring.access import create_token, unsaved_token
+from ingest.application.access import create_token, unsaved_token
 from ingest.adapters.tenants.membership_records import save_membership
 from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.operations.types import Actor

@@ -10,7 +10,7 @@ import pytest
 from django.http import HttpResponse
 from django.test import Client
 
-from ingest.wiring import processes
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import problems_of
 from tests.support.site.upload_times import MemoryUploadTimes
@@ -19,7 +19,7 @@ from tests.support.site.upload_times import MemoryUploadTimes
 @pytest.fixture(autouse=True)
 def _all_is_well() -> Iterator[None]:
     """Pretend that the process has served for an hour, and skip service checks because no services run."""
-    with processes.override(
+    with override(
         health_watch=FixedHealth(), started_seconds=time.monotonic() - 3600, upload_times=MemoryUploadTimes()
     ):
         yield

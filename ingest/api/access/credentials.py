@@ -30,10 +30,10 @@ from rest_framework.authentication import CSRFCheck
 
 from ingest.access.tokens import looks_like_token
 from ingest.access.types import UNKNOWN, Principal
+from ingest.application.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.token_text import clean_token
-from ingest.wiring.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 
 #: Maximum length of the Authorization header. Bounds the cost of hashing a password.
 MAX_HEADER_CHARS = 1024

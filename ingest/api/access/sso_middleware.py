@@ -25,9 +25,9 @@ from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse
 from ingest.access.types import UNKNOWN
 from ingest.api.access.credentials import audit_denial
 from ingest.api.http.rejections import rejection_response
+from ingest.application.access import note_denial, sync_rights
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.access import note_denial, sync_rights
 
 
 class SsoMiddleware(RemoteUserMiddleware):

@@ -16,6 +16,7 @@ from ingest.api.proto import adhocprofiles_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
+from ingest.application.files import read_file
 from ingest.profiles.exports.flamebearer import flamebearer, flamebearer_diff
 from ingest.profiles.flamegraph.diff import build_diff
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
@@ -24,7 +25,6 @@ from ingest.profiles.uploads import UploadedProfile, read_upload
 from ingest.querier.service import checked_nodes
 from ingest.saved_items import MAX_UPLOAD_NAME_CHARS, AdHocUpload
 from ingest.wiring import pages, processes
-from ingest.wiring.files import read_file
 
 SERVICE = "adhocprofiles.v1.AdHocProfileService"
 

@@ -24,11 +24,11 @@ from ingest.api.proto import debuginfo_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse, as_connect_error
+from ingest.application import debuginfo
 from ingest.debuginfo.types import STATE_HEADER, DebugFile, DebugState
 from ingest.debuginfo.uploads import Offer
 from ingest.profiles.elf import MAGIC
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring import debuginfo
 
 _SERVICE = "debuginfo.v1alpha1.DebuginfoService"
 UPLOAD_PATH = f"{_SERVICE}/Upload/<str:build_id>"
@@ -41,7 +41,7 @@ def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUpload
     """Return whether the server needs the debug information of a binary."""
     if why_not := _why_closed():
         return _offered(Offer(False, why_not))
-    offer = debuginfo.get_uploads().offer(call.tenant, request.file.gnu_build_id, request.file.name)
+    offer = debuginfo.get_debug_uploads().offer(call.tenant, request.file.gnu_build_id, request.file.name)
     if isinstance(offer, Rejection):
         raise rejection_error(offer)
     return _offered(offer)
@@ -49,14 +49,14 @@ def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUpload
 
 def upload_finished(call: RpcCall, request: messages.UploadFinishedRequest) -> RpcResponse:
     """Queue the uploaded file for processing by a worker."""
-    _raise(debuginfo.get_uploads().finish(call.tenant, request.gnu_build_id))
+    _raise(debuginfo.get_debug_uploads().finish(call.tenant, request.gnu_build_id))
     return RpcResponse(MessageBody(messages.UploadFinishedResponse()))
 
 
 def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> RpcResponse:
     """List the binaries for which debug information has been uploaded."""
     response = messages.ListDebuginfoResponse()
-    for file in debuginfo.get_uploads().all(call.tenant):
+    for file in debuginfo.get_debug_uploads().all(call.tenant):
         if file.state not in (DebugState.WANTED, DebugState.MISSING):
             response.object.append(_metadata(file))
     return RpcResponse(MessageBody(response))
@@ -64,7 +64,7 @@ def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> Rp
 
 def delete_debuginfo(call: RpcCall, request: messages.DeleteDebuginfoRequest) -> RpcResponse:
     """Delete a binary's debug information. The binary's frames are then shown as raw addresses again."""
-    _raise(debuginfo.get_uploads().delete(call.tenant, request.gnu_build_id))
+    _raise(debuginfo.get_debug_uploads().delete(call.tenant, request.gnu_build_id))
     return RpcResponse(MessageBody(messages.DeleteDebuginfoResponse()))
 
 
@@ -104,7 +104,7 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
             if problem is not None:
                 return problem
             file.flush()
-            return debuginfo.get_uploads().receive(tenant, build_id, file, Path(file.name))
+            return debuginfo.get_debug_uploads().receive(tenant, build_id, file, Path(file.name))
     finally:
         _ROOM.release()
 

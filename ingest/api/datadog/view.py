@@ -21,6 +21,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.ingest import responses
 from ingest.api.metrics import observe_request
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
+from ingest.application.files import reserve_upload
 from ingest.distributor.types import RawSeries
 from ingest.profiles.budget import MAX_BATCH_BYTES
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -29,7 +30,6 @@ from ingest.profiles.formats.parameters import BodyFormat
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
-from ingest.wiring.files import reserve_upload
 
 logger = logging.getLogger(__name__)
 

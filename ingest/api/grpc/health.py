@@ -6,7 +6,7 @@ from google.protobuf.message import DecodeError
 
 from ingest.api.proto import health_pb2
 from ingest.api.rpc.errors import invalid
-from ingest.wiring.health_status import get_health_watch
+from ingest.application.health_status import get_health_watch
 
 HEALTH_PATH = "grpc.health.v1.Health/Check"
 

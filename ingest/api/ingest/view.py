@@ -20,12 +20,12 @@ from ingest.api.http.form import is_form, read_form
 from ingest.api.ingest import responses
 from ingest.api.metrics import observe_request
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
+from ingest.application.files import read_file, reserve_upload
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import convert_body, convert_text
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, format_of, parse_parameters
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
-from ingest.wiring.files import read_file, reserve_upload
 
 logger = logging.getLogger(__name__)
 

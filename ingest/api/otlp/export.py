@@ -12,6 +12,7 @@ from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, rejection_error
+from ingest.application.collisions import shared_series
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.metrics.otlp.collisions import CounterReading
 from ingest.metrics.otlp.metrics import OtlpSamples, read_metrics
@@ -21,7 +22,6 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.suspects import Suspect
 from ingest.wiring import processes
-from ingest.wiring.collisions import shared_series
 
 #: Maximum number of profiles listed in a message. The rest are only counted.
 _MAX_NAMED = 20

@@ -23,9 +23,9 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.rules import yaml_response
 from ingest.api.prometheus.view import PrometheusView
+from ingest.application.alertmanager import config_of, delete_config, load_config, proxy_request
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
-from ingest.wiring.alertmanager import config_of, delete_config, load_config, proxy_request
 
 PREFIX: Final = "alertmanager/api/v2"
 _FILTERS: Final = ("filter", "receiver", "active", "silenced", "inhibited", "unprocessed", "muted")

@@ -33,14 +33,9 @@ from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
+from ingest.application.rule_groups import delete_groups, groups_of, save_groups, shown_tenant
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
-from ingest.wiring.rules import (
-    delete_groups,
-    groups_of,
-    save_groups,
-    shown_tenant,
-)
 
 _GROUPS = {(200, "application/yaml"): OpenApiTypes.OBJECT}
 

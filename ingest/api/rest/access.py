@@ -22,11 +22,7 @@ from ingest.api.rest.ring import AdministrationView
 from ingest.api.rest.ring_serializers import LinesQuery
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
-from ingest.models import AuditEntry
-from ingest.operations.types import Actor
-from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.token_text import token_name
-from ingest.wiring.access import (
+from ingest.application.access import (
     create_token,
     find_token_by_prefix,
     list_tokens,
@@ -35,6 +31,10 @@ from ingest.wiring.access import (
     token_document,
     unsaved_token,
 )
+from ingest.models import AuditEntry
+from ingest.operations.types import Actor
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.text.token_text import token_name
 
 _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 _AUDIT_FIELDS = ("at", "actor", "action", "instance", "tenant", "outcome", "detail", "source")

@@ -17,8 +17,8 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.silences import SilenceResponse, silence_document
 from ingest.api.rest.view import ApiView
-from ingest.wiring.alert_groups import get_alert_groups
-from ingest.wiring.rules import shown_tenant
+from ingest.application.alert_groups import get_alert_groups
+from ingest.application.rule_groups import shown_tenant
 
 
 def _pairs(help_text: str) -> serializers.DictField:

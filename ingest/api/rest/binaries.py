@@ -12,8 +12,8 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import json_response
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
+from ingest.application.debuginfo import get_debug_uploads
 from ingest.debuginfo.types import DebugState
-from ingest.wiring.debuginfo import get_uploads
 
 
 class BinaryResponse(serializers.Serializer):
@@ -48,4 +48,4 @@ class BinariesView(ApiView):
     @extend_schema(operation_id="binaries", responses={200: BinariesResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """List the native binaries that have uploaded debug information, or that appear in flame graphs without it."""
-        return json_response({"binaries": [asdict(one) for one in get_uploads().all(self.tenant())]})
+        return json_response({"binaries": [asdict(one) for one in get_debug_uploads().all(self.tenant())]})

@@ -9,7 +9,7 @@ from rest_framework.request import Request
 
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.wiring.incidents import get_check_status
+from ingest.application.incidents import get_check_status
 
 
 class ServiceChecksQuery(serializers.Serializer):

@@ -13,9 +13,9 @@ from ingest.api.access.credentials import caller_of
 from ingest.api.rest.incidents import IncidentResponse, incident_documents
 from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
+from ingest.application.findings import get_findings
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
-from ingest.wiring.findings import get_findings
 
 
 class FindingShownResponse(serializers.Serializer):

@@ -15,11 +15,11 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.rest import inbox_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
+from ingest.application.senders import noted_senders
 from ingest.inbox.documents import LIMIT_OF, words_of
 from ingest.inbox.senders import findings_of
 from ingest.inbox.types import Row
 from ingest.wiring.inbox import get_inbox
-from ingest.wiring.senders import noted_senders
 
 
 class InboxView(ApiView):

@@ -12,11 +12,11 @@ from rest_framework.request import Request
 
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery, ShownResponse
 from ingest.api.rest.view import ApiView
+from ingest.application.incidents import MAX_LISTED, get_history, get_silences
 from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.wording import cause, plain, summary, symptom_path
-from ingest.wiring.incidents import MAX_LISTED, get_history, get_silences
 
 
 class IncidentsQuery(RangeQuery):

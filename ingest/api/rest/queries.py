@@ -15,12 +15,12 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import about_values, json_response
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
+from ingest.application.named_queries import get_cancelled_queries, get_query_progress
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.wiring import processes
-from ingest.wiring.named_queries import get_cancelled_queries, get_query_progress
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 

@@ -19,8 +19,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
-from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.receivers import (
+from ingest.application.receivers import (
     add_receiver,
     delete_receiver,
     find_receiver,
@@ -30,7 +29,8 @@ from ingest.wiring.receivers import (
     send_test,
     subscribe_receiver,
 )
-from ingest.wiring.rules import shown_tenant
+from ingest.application.rule_groups import shown_tenant
+from ingest.profiles.reasons import Reason, Rejection
 
 _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
 _INCIDENTS_HELP = "Whether to notify it of incidents. These messages can contain code locations and SQL statements."

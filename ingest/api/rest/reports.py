@@ -23,6 +23,7 @@ from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import ChoiceField
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView
+from ingest.application.reports import get_explanation, get_report, get_style
 from ingest.insights.reports import markdown
 from ingest.insights.reports.comparison_document import comparison_document
 from ingest.insights.reports.document import Document
@@ -33,7 +34,6 @@ from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
-from ingest.wiring.reports import get_explanation, get_report, get_style
 
 FORMATS: Final = ("html", "markdown")
 _MAX_DAYS: Final = 92

@@ -22,12 +22,12 @@ from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.ring_document import ring_document
+from ingest.application.health_status import forecast
+from ingest.application.ring import get_ring_actions, ring_history
 from ingest.models import AuditEntry
 from ingest.operations.types import ActionOutcome, ActionResult, Actor, QueueAction, RingAction
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
-from ingest.wiring.health_status import forecast
-from ingest.wiring.operations import get_ring_actions, ring_history
 
 _REASONS = {
     ActionOutcome.NOT_FOUND: Reason.NOT_FOUND,

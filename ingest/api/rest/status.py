@@ -13,8 +13,8 @@ from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
+from ingest.application.health_status import get_health_watch
 from ingest.operations.health import Health
-from ingest.wiring.health_status import get_health_watch
 
 
 class ComponentResponse(serializers.Serializer):

@@ -28,6 +28,7 @@ from ingest.api.rest.parameter_aliases import normalize_parameters
 from ingest.api.rest.push import push_response
 from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
+from ingest.application.files import UNANNOUNCED_BYTES, read_file, reserve_upload
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
 from ingest.profiles.formats.detect import FileFormat
@@ -40,7 +41,6 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring import processes
-from ingest.wiring.files import UNANNOUNCED_BYTES, read_file, reserve_upload
 
 _ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"

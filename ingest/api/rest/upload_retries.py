@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from django.conf import settings
 
+from ingest.application.files import get_upload_times
 from ingest.profiles.limits import Limits
 from ingest.text.units import shown_ns
 from ingest.time_units import NS_PER_MINUTE
-from ingest.wiring.files import get_upload_times
 
 IDEMPOTENCY_KEY = "Idempotency-Key"
 _MAX_WINDOW_NS = 30 * NS_PER_MINUTE

@@ -25,9 +25,9 @@ from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
+from ingest.application.named_queries import is_cancelled, running_query
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult
-from ingest.wiring.named_queries import is_cancelled, running_query
 
 _MAX_JSON_BYTES = 16 * 1024
 

@@ -11,6 +11,8 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
+from ingest.application.backup import backup_source, mark_copy_as_older
+from ingest.application.verification import report_damage
 from ingest.cli.output import printable
 from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.service import back_up
@@ -19,8 +21,6 @@ from ingest.management.progress import show_progress
 from ingest.operations.types import Actor
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
-from ingest.wiring.backup import backup_source, mark_copy_as_older
-from ingest.wiring.verification import report_damage
 
 
 class Command(BaseCommand):

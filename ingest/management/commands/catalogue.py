@@ -12,11 +12,11 @@ from tqdm import tqdm
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
+from ingest.application import installation
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
-from ingest.wiring import installation
 
 
 class Command(BaseCommand):

@@ -9,13 +9,13 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.application.installation import require_consistency
+from ingest.jobs.compaction import carry_out_all
 from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
-from ingest.wiring.compaction import carry_out_all
-from ingest.wiring.installation import require_consistency
 
 
 class Command(BaseCommand):

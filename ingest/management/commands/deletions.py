@@ -10,6 +10,7 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from ingest.application.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
@@ -20,7 +21,6 @@ from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.text.units import no_time, parse_time_ns, shown_ns
 from ingest.time_units import NS_PER_MS
-from ingest.wiring.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.wiring.metrics import count_deletable
 from ingest.wiring.processes import get_querier, get_ring
 from ring.errors import NotReadyError

@@ -7,9 +7,9 @@ from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
 
+from ingest.application.ring import flush_all
 from ingest.management.operator_name import operator_name
 from ingest.operations.types import Actor
-from ingest.wiring.operations import flush_all
 from ring.errors import NotReadyError
 
 

@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 from tqdm import tqdm
 
+from ingest.application.importing import importer
 from ingest.cli.output import printable
 from ingest.maintenance.importing.discovery import DiscoveredSources
 from ingest.maintenance.importing.service import Importer, Receipt
@@ -22,7 +23,6 @@ from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, format_duration, shown_ns
-from ingest.wiring.importing import importer
 
 _EXAMPLES = """
 The server can stay up during the import. If the command is interrupted, run it again: samples are deduplicated.

@@ -13,13 +13,13 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.bucket_metadata import RetentionDifference, retention_differences
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.application import installation
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.operations.identity import Mismatch, Pairing
 from ingest.operations.types import Actor
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted, format_duration
-from ingest.wiring import installation
 
 
 class Command(BaseCommand):

@@ -9,6 +9,7 @@ import redis
 from django.core.management.base import CommandError
 
 from ingest.adapters.write_path.redis_queues import QueueInfo
+from ingest.application.ring import purge_queue, reroute_queue
 from ingest.distributor.reroute import QueueOutcome, QueuesUnreachableError
 from ingest.management.examples import CommandWithExamples
 from ingest.wiring import processes, queues
@@ -45,9 +46,9 @@ class Command(CommandWithExamples):
         """Run the action."""
         match options["action"]:
             case "reroute":
-                self._report(queues.reroute_queue(options["instance"]))
+                self._report(reroute_queue(options["instance"]))
             case "purge":
-                self._report(queues.purge_queue(options["instance"]))
+                self._report(purge_queue(options["instance"]))
             case _:
                 self._list()
 

@@ -17,6 +17,8 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.identity_records import bucket_identity
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.application.backup import is_running
+from ingest.application.installation import finish_restore
 from ingest.cli.output import printable
 from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.folder import SETTINGS_FILE
@@ -25,8 +27,6 @@ from ingest.management.progress import show_progress
 from ingest.management.typed_options import whole_number
 from ingest.storage.files.errors import StorageError
 from ingest.text.units import counted
-from ingest.wiring.backup import is_running
-from ingest.wiring.installation import finish_restore
 
 
 class Command(BaseCommand):

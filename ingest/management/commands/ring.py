@@ -115,7 +115,7 @@ class Command(BaseCommand):
             self._act(options)
 
     def _retire(self, instances: list[str]) -> None:
-        from ingest.wiring.retirement import retire_all
+        from ingest.application.retirement import retire_all
 
         retired = 0
         for result in retire_all(instances):
@@ -147,7 +147,7 @@ class Command(BaseCommand):
             client.close()
 
     def _act(self, options: dict[str, Any]) -> None:
-        from ingest.wiring.operations import get_ring_actions
+        from ingest.application.ring import get_ring_actions
 
         actions = get_ring_actions()
         instance, actor = options["instance"], Actor(operator_name(), "manage.py")
@@ -258,7 +258,7 @@ class Command(BaseCommand):
 
 def _facts() -> HealthFacts:
     """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
-    from ingest.wiring.health_status import collect_once
+    from ingest.application.health_status import collect_once
 
     return collect_once()
 

@@ -16,6 +16,8 @@ from django.core.management.base import CommandError
 
 from ingest.adapters.alerting.receiver_records import ReceiverState
 from ingest.alerting.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
+from ingest.application.receivers import find_receiver, listed_for, send_test
+from ingest.application.rule_groups import delete_groups, groups_of, save_groups, shown_tenant
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.operations.types import Actor
@@ -24,8 +26,6 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted
-from ingest.wiring.receivers import find_receiver, listed_for, send_test
-from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 
 _EXAMPLES = """
 Loading a file replaces all groups in its namespace. The default namespace is the file name without its extension.

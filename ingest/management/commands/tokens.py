@@ -12,6 +12,14 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from ingest.access.types import Scope
+from ingest.application.access import (
+    create_token,
+    find_token_by_prefix,
+    list_tokens,
+    revoke_token,
+    token_document,
+    unsaved_token,
+)
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
@@ -20,14 +28,6 @@ from ingest.models import ApiToken
 from ingest.operations.types import Actor
 from ingest.text.token_text import token_name
 from ingest.text.units import no_duration, parse_period
-from ingest.wiring.access import (
-    create_token,
-    find_token_by_prefix,
-    list_tokens,
-    revoke_token,
-    token_document,
-    unsaved_token,
-)
 
 _EXAMPLES = """
 A token is printed only once, when it is created. Changes take effect in all processes within seconds. Tokens are only

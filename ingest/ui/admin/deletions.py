@@ -10,6 +10,7 @@ from django.http import HttpRequest
 from unfold.decorators import display
 from unfold.widgets import UnfoldAdminTextInputWidget
 
+from ingest.application.deletions import new_deletion, save_deletion
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
@@ -17,7 +18,6 @@ from ingest.time_units import NS_PER_MS
 from ingest.ui.admin.base import EditableAdmin, actor_of
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.time_fields import TimestampField, local_time_ns
-from ingest.wiring.deletions import new_deletion, save_deletion
 
 
 class DeletionForm(forms.ModelForm):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from django.http import HttpRequest
 
+from ingest.application.health_status import get_health_watch
 from ingest.operations.health_status import HealthState
-from ingest.wiring.health_status import get_health_watch
 
 #: Colours of django-unfold's labels.
 _COLOURS = {

@@ -17,6 +17,7 @@ from django.http import HttpRequest
 
 from ingest.adapters.write_path.redis_inbox import RETAINED_HOURS
 from ingest.api.metrics import discarded_profiles
+from ingest.application.health_status import get_health_watch
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
 from ingest.querier.types import UnavailableError
@@ -24,7 +25,6 @@ from ingest.text.units import format_duration, quantity
 from ingest.time_units import MS_PER_HOUR, NS_PER_MS
 from ingest.ui.admin.navigation import list_url
 from ingest.ui.admin.time_fields import local_time, local_time_ns
-from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.processes import get_ring_view
 from ring.status import ABSENT

@@ -12,12 +12,12 @@ from django.template.response import TemplateResponse
 from unfold.decorators import display
 
 from ingest.adapters.tenants.token_records import scopes_of
+from ingest.application.access import change_token, create_token, revoke_token
 from ingest.models import ApiToken
 from ingest.text.units import counted
 from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
 from ingest.ui.admin.new_tenants import NewTenantConfirmationAdmin
-from ingest.wiring.access import change_token, create_token, revoke_token
 
 
 class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):

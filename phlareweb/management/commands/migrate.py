@@ -93,7 +93,7 @@ class Command(migrate.Command):
         if not (is_replacement or pairing.is_behind):
             return
         # Imported lazily, because this module loads the storage engine, which a normal start does not need.
-        from ingest.wiring import installation
+        from ingest.application import installation
 
         if is_replacement:
             identity_records.update_database_identity(is_replacement=True)

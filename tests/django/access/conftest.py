@@ -19,11 +19,11 @@ from ingest.adapters import login_backend
 from ingest.adapters.login_backend import LoginLimiter
 from ingest.adapters.tenants import token_records
 from ingest.adapters.tenants.token_table import TokenTable
+from ingest.application.access import create_token, unsaved_token
 from ingest.inbox.buffer import InboxBuffer
 from ingest.models import ApiToken, Membership
 from ingest.operations.types import Actor
-from ingest.wiring import processes
-from ingest.wiring.access import create_token, unsaved_token
+from tests.support.singletons import override
 from tests.support.site.fakes import (
     FixedInbox,
     MemoryCancelledQueries,
@@ -109,7 +109,7 @@ def site(db: None, settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
     distributor = MemoryDistributor(now_ms)
     querier = MemoryQuerier(distributor.rows, now_ms)
     found = Site(tokens, table, distributor, querier, office(silent=UNRESPONSIVE), InboxBuffer(lambda: now_ms))
-    with processes.override(
+    with override(
         distributor=distributor,
         querier=querier,
         tenant_settings=default_settings(),
@@ -117,7 +117,7 @@ def site(db: None, settings, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
         ring_actions=found.office.actions,
         inbox=FixedInbox(),
         inbox_buffer=found.inbox_buffer,
-        given_up_queries=MemoryCancelledQueries(),
+        cancelled_queries=MemoryCancelledQueries(),
         query_progress=NoProgress(),
         receiver_records=found.receivers,
     ):

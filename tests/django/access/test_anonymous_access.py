@@ -12,10 +12,10 @@ from msgspec.structs import fields
 
 from ingest.api.connect.querier import RPCS
 from ingest.api.mcp.toolbox import TOOLS
-from ingest.wiring import processes
 from tests.django.access.conftest import Site
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.querying.tenant_sources import TenantSources
+from tests.support.singletons import override
 from tests.support.site.fakes import UnusedLimits
 from tests.support.site.routes import ROWS, Kind, Persona, Row
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
@@ -94,7 +94,7 @@ def stored(site: Site) -> Site:
         ours.add(owner, profile(10, SECRET))
         theirs.add(owner, profile(20, "herring"))
     querier = TenantSources({"ours": ours, "theirs": theirs}).querier()
-    with processes.override(querier=querier):
+    with override(querier=querier):
         yield site
 
 
@@ -184,7 +184,7 @@ def test_no_mcp_tool_reveals_another_tenant(stored: Site, tool: str) -> None:
     known = {field.encode_name for one in TOOLS if one.name == tool for field in fields(one.question)}
     arguments = {name: value for name, value in parameters.items() if name in known}
     message = {**TOOL_CALL, "params": {"name": tool, "arguments": arguments}}
-    with processes.override(shared_limits=UnusedLimits()):
+    with override(shared_limits=UnusedLimits()):
         leaked = stored.call(Persona.STRANGER, "POST", "/mcp", json.dumps(message), tenant="theirs")
     assert leaked.status_code == 200
     [content] = leaked.json()["result"]["content"]

@@ -14,8 +14,8 @@ from django.test import Client
 
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.models import AuditEntry, ProfileDeletion
-from ingest.wiring import processes
 from tests.django.access.conftest import Site
+from tests.support.singletons import override
 from tests.support.site.routes import Persona
 
 LEAKY = '{service_name="leaky"}'
@@ -71,7 +71,7 @@ def test_an_incomplete_request_deletes_nothing(site: Site, query: dict[str, str]
 
 
 def test_the_command_counts_deletes_and_lists(site: Site) -> None:
-    with processes.override(ring=ReadyRing()):
+    with override(ring=ReadyRing()):
         assert run("create", "ours", LEAKY, "--from", "now-1d", "--dry-run").startswith("0 profiles")
     assert run("list") == "0 deletions"
     assert f"ours  {LEAKY}  " in run("create", "ours", LEAKY, "--from", "now-1d", "--until", "now-1h")

@@ -16,14 +16,14 @@ from django.test import Client
 from ingest.adapters.tenants import membership_records
 from ingest.adapters.tenants.token_table import TokenTable
 from ingest.api.push_application import PushApplication
+from ingest.application.access import access_problems
 from ingest.profiles.reasons import Reason
-from ingest.wiring.access import access_problems
-from ingest.wiring.once import override
 from tests.django.access.conftest import ADMIN_TOKEN, Site
 from tests.django.access.test_token_cache import Database
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.formats.datadog import recorded
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.routes import Persona
 
 BODY = push_request(pprof()).SerializeToString()

@@ -11,9 +11,9 @@ from django.contrib.auth.models import User
 
 from ingest.access.types import Scope
 from ingest.adapters.tenants.token_records import load_tokens
+from ingest.application import access, installation
 from ingest.models import ApiToken, AuditEntry, InstallationRecord, Membership
 from ingest.operations.types import Actor
-from ingest.wiring import access, installation
 
 pytestmark = pytest.mark.django_db
 

@@ -12,12 +12,12 @@ from django.core.management import CommandError, call_command
 from django.test import Client
 
 from ingest.adapters.alerting import rule_records
+from ingest.jobs.rules import evaluate_due
 from ingest.models import AuditEntry, RuleGroup
 from ingest.profiles.record.acks import AckCode
-from ingest.wiring import processes
-from ingest.wiring.rules import evaluate_due
 from tests.django.access.conftest import Site
 from tests.django.access.test_deletion_permissions import ReadyRing
+from tests.support.singletons import override
 from tests.support.site.routes import RULES, Persona
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
@@ -35,7 +35,7 @@ rules:
 def evaluate() -> None:
     """Do what a worker does at a tick."""
     ingesters = ScriptedIngesters(always(*[AckCode.STORED] * 3))
-    with processes.override(ring=ReadyRing(), history=None, distributor=ingesters.distributor(now_ns=time.time_ns)):
+    with override(ring=ReadyRing(), history=None, distributor=ingesters.distributor(now_ns=time.time_ns)):
         evaluate_due()
     ingesters.batcher.close()
 

@@ -18,14 +18,14 @@ from ingest.adapters.tenants.tenant_records import TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.adapters.tenants.token_records import TokenRevision
 from ingest.adapters.tenants.token_table import Tokens, TokenTable
+from ingest.application import access
 from ingest.operations.types import Actor
 from ingest.profiles.limits import DEFAULT_LIMITS
-from ingest.wiring import access
-from ingest.wiring.once import override
 from tests.django.access import test_token_cache as followed
 from tests.django.access.test_token_cache import ONE, TWO
 from tests.django.tenants.test_settings_cache import Database as SettingsDatabase
 from tests.integration.ring.conftest import Server, server
+from tests.support.singletons import override
 
 __all__ = ["server"]
 

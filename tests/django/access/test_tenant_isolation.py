@@ -38,10 +38,10 @@ from ingest.inbox.types import Cause
 from ingest.models import AlertmanagerRecord, Membership, TenantReceiver
 from ingest.profiles.elf import MAGIC
 from ingest.saved_items import Setting
-from ingest.wiring import processes
 from tests.django.access.conftest import BY, Site
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.routes import ROWS, RULES, Kind, Persona, Row
 
 JSON = "application/json"
@@ -124,7 +124,7 @@ def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
         running = parse_config(ALERTMANAGER_CONFIG).digest  # so that no request waits for the configuration to apply
         AlertmanagerRecord.objects.create(tenant="theirs", running=running, address=alertmanager.url)
         made = World(site, ada, alertmanager)
-        with processes.override(debug_uploads=made.uploads):
+        with override(debug_uploads=made.uploads):
             yield made
 
 

@@ -19,9 +19,9 @@ from ingest.adapters.tenants.token_records import (
     set_scopes,
     token_revision,
 )
+from ingest.application.access import create_token, revoke_token, token_document, unsaved_token
 from ingest.models import ApiToken, AuditEntry
 from ingest.operations.types import Actor
-from ingest.wiring.access import create_token, revoke_token, token_document, unsaved_token
 
 pytestmark = pytest.mark.django_db
 

@@ -15,13 +15,13 @@ from ingest.adapters.alerting.rule_records import save_groups
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.alerting.rules.groups import Group
+from ingest.application.access import create_token, unsaved_token
 from ingest.inbox.types import HourCount
 from ingest.models import ApiToken, BlockRecord, Membership, ProfileDeletion, Tenant
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.wiring import processes
-from ingest.wiring.access import create_token, unsaved_token
 from tests.django.ui.test_pages import FixedRingView, ring_of
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 BY = Actor("ada", "192.0.2.1")
@@ -112,7 +112,7 @@ def site(db: None) -> Iterator[Admin]:
     ProfileDeletion.objects.create(tenant="ours", selector="{}", start_ns=0, end_ns=1, created_ms=1, created_by="ada")
     save_groups("ours", "shop", [Group("checkout", ())], BY)
     ring_view, inbox = FixedRingView(ring_of("ingester-0")), CountingInbox()
-    with processes.override(tenant_settings=default_settings(), ring_view=ring_view, inbox=inbox):
+    with override(tenant_settings=default_settings(), ring_view=ring_view, inbox=inbox):
         yield Admin(
             superuser=client_of(User.objects.create_superuser("root", password="right")),
             staff=staff_with("staff"),

@@ -7,11 +7,11 @@ import re
 from ingest.api.metrics import discarded_profiles, observe_discarded
 from ingest.inbox.types import HourCount, PushStatus
 from ingest.profiles.reasons import Reason
-from ingest.wiring import processes
 from ring.core.replication import UNREPLICATED
 from ring.core.roster import Roster, RosterMember
 from tests.django.admin.conftest import Admin, make_block, staff_with
 from tests.django.ui.test_pages import FixedRingView, ring_of
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 
 
@@ -46,7 +46,7 @@ def test_the_overview_sums_the_catalogue_and_the_tokens(site: Admin) -> None:
 def test_the_overview_lists_every_ingester_that_a_query_may_need(site: Admin) -> None:
     names = [f"ingester-{number}" for number in range(12)]
     roster = Roster("id", 1, {"lost": RosterMember("process", zone="zone-b", replications=frozenset({UNREPLICATED}))})
-    with processes.override(ring_view=FixedRingView(ring_of(*names), roster=roster)):
+    with override(ring_view=FixedRingView(ring_of(*names), roster=roster)):
         page = site.text("/admin/")
     assert numbers(page, "ring")[:2] == ["12", "13"]
     assert "lost ABSENT zone-b" in words(page)
@@ -54,11 +54,11 @@ def test_the_overview_lists_every_ingester_that_a_query_may_need(site: Admin) ->
 
 
 def test_the_overview_shows_the_ring_status_and_its_problems(site: Admin) -> None:
-    with processes.override(ring_view=FixedRingView(ring_of("ingester-0", "ingester-1", "ingester-2"))):
+    with override(ring_view=FixedRingView(ring_of("ingester-0", "ingester-1", "ingester-2"))):
         page = site.text("/admin/")
     assert numbers(page, "ring")[:2] == ["3", "3"]
     assert "ingester-1 ACTIVE zone-a" in words(page)
-    with processes.override(ring_view=FixedRingView(ring_of()), health_watch=FixedHealth(ring_of())):
+    with override(ring_view=FixedRingView(ring_of()), health_watch=FixedHealth(ring_of())):
         page = site.text("/admin/")
     assert numbers(page, "ring")[:2] == ["0", "0"]
     assert 'role="alert"' in page

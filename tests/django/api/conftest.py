@@ -12,7 +12,7 @@ from django.http import HttpResponse
 from django.test import Client
 
 from ingest.inbox.buffer import InboxBuffer
-from ingest.wiring import processes
+from tests.support.singletons import override
 from tests.support.site.fakes import MemoryDistributor, MemoryQuerier, default_settings
 
 
@@ -57,5 +57,5 @@ def site() -> Iterator[Site]:
     querier = MemoryQuerier(distributor.rows, now_ms)
     inbox = InboxBuffer(lambda: now_ms)
     parts = {"distributor": distributor, "querier": querier, "inbox_buffer": inbox}
-    with processes.override(tenant_settings=default_settings(), **parts):
+    with override(tenant_settings=default_settings(), **parts):
         yield Site(Client(raise_request_exception=True), distributor, querier, now_ms, inbox)

@@ -12,10 +12,10 @@ from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.clients.coding_agent import run_against_site, text_of
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, UnusedLimits
 
 if TYPE_CHECKING:
@@ -173,7 +173,7 @@ def test_missing_data_is_explained_by_rejected_pushes(shop: Site) -> None:
     inbox.add(
         Cause("anonymous", "/ingest", "agent/1", labels, PushStatus.REJECTED, Reason.SAMPLES_LIMIT, (), ()), rejection
     )
-    with processes.override(inbox=inbox, shared_limits=UnusedLimits()):
+    with override(inbox=inbox, shared_limits=UnusedLimits()):
         text = call_tool("why_no_data", service="cart")
         assert "It has 17 000 samples, 16 000 are allowed. Limit: max_profile_stacktrace_samples." in text
         assert "Services with data at any time: checkout" in text

@@ -11,12 +11,12 @@ import pytest
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.proto import profile_pb2
 from ingest.profiles.limits import DEFAULT_LIMITS
-from ingest.wiring import processes
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
 from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.fakes import NoTenants
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -68,7 +68,7 @@ def test_the_tenant_setting_applies_if_profiles_name_no_repository(site: Site) -
     push(site, time_ms=site.now_ms - 1000, line=12, labels="service_name=shop&env=prod")
     limits = replace(DEFAULT_LIMITS, source_repositories='{env="prod"} https://gitlab.com/acme/shop')
     settings = TenantSettings(limits, NoTenants(), notes_default=False)
-    with processes.override(tenant_settings=settings):
+    with override(tenant_settings=settings):
         [line] = site.get("function", profile_type=CPU, function="price").json()["lines"]
     assert line["url"] == "https://gitlab.com/acme/shop/-/blob/HEAD/cart.py#L12"
 

@@ -18,11 +18,11 @@ from django.contrib.auth.models import User
 from django.test import Client, override_settings
 
 from ingest.adapters.alerting import rule_records
+from ingest.jobs.rules import evaluate_due
 from ingest.profiles.record.acks import AckCode
-from ingest.wiring import processes
-from ingest.wiring.rules import evaluate_due
 from tests.django.access.test_deletion_permissions import ReadyRing
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import MemoryQuerier, default_settings
 from tests.support.storage.pushes import Group, samples
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
@@ -61,7 +61,7 @@ def grafana(db: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
         "tenant_settings": default_settings(),
     }
     several = override_settings(INGEST=replace(settings.INGEST, multitenancy_enabled=True))
-    with several, processes.override(**parts):
+    with several, override(**parts):
         admin = Client()
         admin.force_login(User.objects.create_superuser("root", password="right"))
         form = {"tenant": TENANT, "namespace": "taxes", "text": RULES}

@@ -22,8 +22,8 @@ from google.protobuf.message import Message
 
 from ingest.api.connect.querier import RPCS, SERVICE
 from ingest.api.proto import querier_pb2, types_pb2
-from ingest.wiring import processes
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample, plain
 
@@ -71,7 +71,7 @@ def grafana() -> Iterator[Client]:
     for owner, groups in (("a", GROUPS), ("b", GROUPS), ("c", GROUPS[1:])):
         sources.add(owner, *groups)
     several = override_settings(INGEST=replace(settings.INGEST, multitenancy_enabled=True))
-    with several, processes.override(querier=sources.querier(), tenant_settings=default_settings()):
+    with several, override(querier=sources.querier(), tenant_settings=default_settings()):
         yield Client(raise_request_exception=True)
 
 

@@ -22,12 +22,12 @@ from ingest.api.services import RPCS
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.cluster.cluster import free_port
 from tests.support.profiles.pprof import pprof
 from tests.support.ring.rings import snapshot
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 
 TYPES = "querier.v1.QuerierService/ProfileTypes"
@@ -269,7 +269,7 @@ def test_the_health_check_reports_readiness(serve: Callable[..., Served]) -> Non
         return health_pb2.HealthCheckResponse.FromString(served.call(HEALTH)).status
 
     assert state() == health_pb2.HealthCheckResponse.SERVING
-    with processes.override(health_watch=FixedHealth(snapshot([]))):
+    with override(health_watch=FixedHealth(snapshot([]))):
         assert state() == health_pb2.HealthCheckResponse.NOT_SERVING
     assert served.fails(HEALTH, b"\x0f").code() is grpc.StatusCode.INVALID_ARGUMENT
 

@@ -9,9 +9,9 @@ from django.test import Client
 
 from ingest.operations.facts import IngesterReport, Service
 from ingest.operations.health import HealthChecks
-from ingest.wiring import processes
 from tests.django.ui.test_pages import FixedRingView
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 
 FULL = IngesterReport(rejection="/srv has 400 MiB free, less than the 512 MiB that must stay free.")
@@ -33,7 +33,7 @@ FULL = IngesterReport(rejection="/srv has 400 MiB free, less than the 512 MiB th
 def test_the_health_status_is_the_same_everywhere(client: Client, health: FixedHealth, ready: int, state: str) -> None:
     verdict = health.verdict
     parts = {"health_checks": HealthChecks([], lambda: 0.0), "source_probe": lambda source: ""}
-    with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring), **parts):
+    with override(health_watch=health, ring_view=FixedRingView(health.facts.ring), **parts):
         response = client.get("/ready")
         reported, status, ring = (client.get(f"/api/v1/{name}").json() for name in ("health", "status", "ring"))
         terminal = client.get("/status", headers={"Accept": "text/plain"}).content.decode().splitlines()
@@ -50,7 +50,7 @@ def test_the_health_status_is_the_same_everywhere(client: Client, health: FixedH
 
 def test_the_writable_share_accounts_for_rejecting_ingesters(client: Client) -> None:
     health = FixedHealth(reports={"i0": FULL, "i1": FULL})
-    with processes.override(health_watch=health, ring_view=FixedRingView(health.facts.ring)):
+    with override(health_watch=health, ring_view=FixedRingView(health.facts.ring)):
         assert client.get("/api/v1/ring").json()["writable_share"] == 0.0
 
 
@@ -66,9 +66,9 @@ class FixedRing:
 @pytest.mark.parametrize("action", ["set-read-only", "shutdown"])
 def test_the_reason_an_action_would_be_rejected_is_shown_beforehand(client: Client, action: str) -> None:
     path = f"/api/v1/ring/instances/i1/forecast?action={action}"
-    with processes.override(health_watch=FixedHealth(), ring=FixedRing()):
+    with override(health_watch=FixedHealth(), ring=FixedRing()):
         assert client.get(path).json()["pushes"] == "all"
-    with processes.override(health_watch=FixedHealth(reports={"i0": FULL}), ring=FixedRing()):
+    with override(health_watch=FixedHealth(reports={"i0": FULL}), ring=FixedRing()):
         then = client.get(path).json()
     assert (then["state"], then["pushes"], then["queries"]) == ("down", "none", "all")
     assert client.get("/api/v1/ring/instances/i1/forecast?action=flush").status_code == 400

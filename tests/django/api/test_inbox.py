@@ -12,9 +12,9 @@ from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 
 LABELS = (("__name__", "process_cpu"), ("service_name", "checkout"))
@@ -30,7 +30,7 @@ def inbox(site: Site) -> Iterator[FixedInbox]:
         verdict=PushStatus.REJECTED, reason=Reason.SAMPLES_LIMIT, labels=(("service_name", "cart"),)
     )
     made.add(rejected, ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "the profile has too many samples"))
-    with processes.override(inbox=made):
+    with override(inbox=made):
         yield made
 
 
@@ -165,7 +165,7 @@ def test_agents_are_listed_with_their_known_issues(site: Site) -> None:
     inbox = FixedInbox()
     cause = Cause("anonymous", "push", "node", tuple(labels.items()), PushStatus.ACCEPTED, None, (), ())
     inbox.add(cause, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
-    with processes.override(inbox=inbox):
+    with override(inbox=inbox):
         (finding,) = site.get("inbox/findings").json()["findings"]
 
     assert (finding["topic"], finding["advice"]) == ("fault", "Upgrade @pyroscope/nodejs to 0.6.2 or later.")
@@ -180,7 +180,7 @@ def test_services_whose_profiles_name_no_release_are_listed(site: Site, label: s
     inbox = FixedInbox()
     cause = Cause("anonymous", "push", "pyroscope-go/1.5.0", LABELS, PushStatus.ACCEPTED, None, (), ())
     inbox.add(cause, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
-    with processes.override(inbox=inbox):
+    with override(inbox=inbox):
         findings = site.get("inbox/findings").json()["findings"]
 
     assert [one["topic"] for one in findings] == topics

@@ -11,8 +11,8 @@ from django.test import Client
 from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits
-from ingest.wiring import processes
 from ring.core.shard_sizes import SizeChange
+from tests.support.singletons import override
 from tests.support.site.fakes import NoTenants
 
 
@@ -58,7 +58,7 @@ def shared() -> SharedLimits:
 def site(shared: SharedLimits) -> Iterator[Client]:
     settings = TenantSettings(DEFAULT_LIMITS, SomeTenants(), notes_default=False)
     settings.refresh()
-    with processes.override(tenant_settings=settings, shared_limits=shared):
+    with override(tenant_settings=settings, shared_limits=shared):
         yield Client()
 
 

@@ -13,14 +13,14 @@ from ingest.api.documentation import _document, document
 from ingest.api.proto import push_pb2
 from ingest.api.urls import urlpatterns
 from ingest.operations.facts import Service
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import strict
 
 
 def test_healthz_succeeds_in_every_state(site: Site) -> None:
-    with processes.override(health_watch=FixedHealth(away={Service.REDIS: 1})):
+    with override(health_watch=FixedHealth(away={Service.REDIS: 1})):
         assert site.client.get("/healthz").status_code == 200
 
 

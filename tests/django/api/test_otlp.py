@@ -22,10 +22,10 @@ from ingest.api.proto import otlp_pb2, rpc_status_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.django.api.test_grpc_web import opened
 from tests.support.formats.otlp.requests import Request
+from tests.support.singletons import override
 from tests.support.site.fakes import NoTenants
 
 PATH = "v1development/profiles"
@@ -170,7 +170,7 @@ def test_a_body_too_large_before_or_after_decompression_is_413(site: Site) -> No
 def _limits(limits: Limits) -> Any:
     made = TenantSettings(limits, NoTenants(), notes_default=False)
     made.refresh()
-    return processes.override(tenant_settings=made)
+    return override(tenant_settings=made)
 
 
 def test_a_request_is_bounded_regardless_of_tenant_limits() -> None:

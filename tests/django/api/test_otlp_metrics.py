@@ -11,9 +11,9 @@ import pytest
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceResponse
 from ingest.profiles.record.acks import AckCode
 from ingest.storage.metrics.record import decode_samples
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.formats.otlp.metrics import request
+from tests.support.singletons import override
 from tests.support.writing.native_histograms import decoded_samples_by_kind
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
@@ -27,7 +27,7 @@ EXPONENTIAL = request(
 def ingesters(site: Site) -> Iterator[ScriptedIngesters]:
     made = ScriptedIngesters(always(*[AckCode.STORED] * 3))
     distributor = made.distributor(now_ns=time.time_ns)
-    with processes.override(distributor=distributor):
+    with override(distributor=distributor):
         yield made
     made.batcher.close()
 

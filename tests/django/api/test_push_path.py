@@ -15,9 +15,9 @@ from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
 from ingest.inbox.buffer import InboxBuffer
 from ingest.profiles.record.acks import AckCode
-from ingest.wiring import processes
 from tests.bench import load
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBucketStore
 from tests.support.writing.call_trace import traced_calls
@@ -68,7 +68,7 @@ class Pushes:
 def calls_of_a_push(copies: int, recorded: bytes = b"") -> list[str]:
     """Return the calls that a push of a known series makes, from the WSGI entry to the response."""
     pushes = Pushes(copies)
-    with processes.override(**pushes.parts):
+    with override(**pushes.parts):
         for _ in range(3):
             pushes.push(recorded)
         with traced_calls() as calls:
@@ -96,6 +96,6 @@ def test_a_single_push_wakes_no_thread_on_its_way_to_the_ingesters() -> None:
 
     pushes.ingesters.publish = watched  # type: ignore[method-assign]
     before = threading.active_count()
-    with processes.override(**pushes.parts):
+    with override(**pushes.parts):
         pushes.push()
     assert (threads, threading.active_count()) == ({threading.get_ident()}, before)

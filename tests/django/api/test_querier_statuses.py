@@ -13,8 +13,8 @@ from django.test import Client
 from ingest.api.connect.querier import SERVICE
 from ingest.profiles.limits import Limits
 from ingest.time_units import NS_PER_DAY
-from ingest.wiring import processes
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -95,7 +95,7 @@ def site() -> Iterator[Client]:
     sources = MemorySources()
     sources.add("a")
     limits = Limits(max_query_lookback_ns=7 * NS_PER_DAY, max_query_length_ns=NS_PER_DAY)
-    with processes.override(querier=sources.querier(limits), tenant_settings=default_settings()):
+    with override(querier=sources.querier(limits), tenant_settings=default_settings()):
         yield Client(raise_request_exception=True)
 
 

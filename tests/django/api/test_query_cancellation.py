@@ -10,8 +10,8 @@ from ingest.adapters.read_path import query_progress
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.progress import current
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
+from tests.support.singletons import override
 
 QUERY = "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11"
 
@@ -39,7 +39,7 @@ def read_until_nobody_waits() -> None:
 
 @pytest.fixture(autouse=True)
 def keys(site: Site):
-    with processes.override(redis=Keys()):
+    with override(redis=Keys()):
         yield
 
 

@@ -9,8 +9,8 @@ import pytest
 from django.http import HttpResponse
 
 from ingest.profiles.record.acks import AckCode
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
+from tests.support.singletons import override
 from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import RECORDED, Request2, field, series, snappy
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
@@ -24,7 +24,7 @@ BAD = series({"pod": "nameless"}, [(1, 1.0)])
 def ingesters(site: Site) -> Iterator[ScriptedIngesters]:
     made = ScriptedIngesters(always(*[AckCode.STORED] * 3))
     distributor = made.distributor(now_ns=time.time_ns)
-    with processes.override(distributor=distributor):
+    with override(distributor=distributor):
         yield made
     made.batcher.close()
 

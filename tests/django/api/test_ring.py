@@ -18,6 +18,7 @@ from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView
+from tests.support.singletons import override
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 NOW_MS = 1_000_000
@@ -42,7 +43,7 @@ def ring() -> Iterator[None]:
         member("e", "z3", (7,), read_only_updated_ms=800_000, registered_ms=0),
     ]
     snapshot = Snapshot(RingDesc.of(members), RingRules(3, True, 60_000))
-    with processes.override(ring_view=FixedRingView(snapshot)):
+    with override(ring_view=FixedRingView(snapshot)):
         yield
 
 
@@ -50,7 +51,7 @@ def ring() -> Iterator[None]:
 def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     settings.ADMIN_TOKEN = TOKEN
     made = office(silent=UNRESPONSIVE)
-    with processes.override(ring_actions=made.actions):
+    with override(ring_actions=made.actions):
         yield made
 
 
@@ -119,7 +120,7 @@ def test_an_unavailable_store_is_a_server_error(client: Client, scene: RingAdmin
 
 def test_a_history_that_cannot_be_read_is_unavailable(client: Client, settings, tmp_path) -> None:  # type: ignore[no-untyped-def]
     settings.REDIS_URL = f"unix://{tmp_path / 'absent.sock'}"
-    with processes.override(redis=processes._redis(1.0)):
+    with override(redis=processes._redis(1.0)):
         response = client.get("/api/v1/ring/history")
     assert response.status_code == 503
     assert response.json()["reason"] == "ingester_unavailable"

@@ -11,7 +11,7 @@ from django.test import Client
 
 from ingest.api.urls import urlpatterns
 from ingest.operations.types import ActionOutcome, ActionResult
-from ingest.wiring import processes
+from tests.support.singletons import override
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 pytestmark = pytest.mark.django_db
@@ -44,7 +44,7 @@ def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     made = office(silent=UNRESPONSIVE)
     User.objects.create_user("ada", password="right", is_staff=True)
     User.objects.create_user("joe", password="right")
-    with processes.override(ring_actions=made.actions):
+    with override(ring_actions=made.actions):
         yield made
 
 

@@ -14,6 +14,7 @@ from ingest.wiring import processes
 from ring.core.hashring import Snapshot
 from ring.core.tokens import token_for
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 SERIES = '{__name__="process_cpu", pod="web-1", service_name="web"}'
@@ -47,7 +48,7 @@ def scene(client: Client, monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
     ring = FixedRing(snapshot(random_ring(8)))
     placement = RingPlacement(ring, lambda tenant: SIZES.get(tenant, 0))
     monkeypatch.setattr(processes, "get_placement", lambda: placement)
-    with processes.override(tenant_settings=default_settings()):
+    with override(tenant_settings=default_settings()):
         yield Scene(client, ring, placement)
 
 

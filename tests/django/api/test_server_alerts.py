@@ -12,7 +12,7 @@ import pytest
 from django.core.management import call_command
 
 from ingest.alerting.rules.groups import Rule, parse_file
-from ingest.wiring.rules import groups_of
+from ingest.application.rule_groups import groups_of
 from tests.django.api.conftest import Site
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -7,14 +7,14 @@ import random
 import numpy as np
 import pytest
 
+from ingest.application.senders import noted_senders
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.senders import Topic
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.stacks.columns import Labels, SampleType
 from ingest.querier.shared_series import has_several_senders
-from ingest.wiring import processes
-from ingest.wiring.senders import noted_senders
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.storage.pushes import Group, samples
 
@@ -56,7 +56,7 @@ def test_the_note_names_the_label_to_add(own: list[Labels], label: str | None) -
     inbox.add(
         Cause(TENANT, "push", "agent/1", SHOP, PushStatus.ACCEPTED, None, (), ()), ItemResult(0, 0, Outcome.STORED)
     )
-    with processes.override(inbox=inbox, querier=sources.querier()):
+    with override(inbox=inbox, querier=sources.querier()):
         [sender] = noted_senders(TENANT, NOW_MS)
     advised = [note.advice.split("`")[1] for note in sender.notes if note.topic is Topic.SHARED]
     assert advised == ([label] if label else [])

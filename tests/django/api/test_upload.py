@@ -18,13 +18,13 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
-from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import BOUNDARY, FORM, form
 from tests.support.formats.importing import recording
 from tests.support.formats.jfr.recording_writer import Event, write_chunk
 from tests.support.profiles.pprof import STACKS, pprof
 from tests.support.profiles.pprof_model import Profile, Sample
+from tests.support.singletons import override
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_an_upload_is_idempotent_for_the_same_parameters_and_idempotency_key(
 
 def test_an_upload_warns_when_a_repeat_cannot_be_recognised(site: Site, tmp_path: Path) -> None:
     unavailable = RedisUploadTimes(redis.Redis(unix_socket_path=str(tmp_path / "none"), retry=Retry(NoBackoff(), 0)))
-    with processes.override(upload_times=unavailable):
+    with override(upload_times=unavailable):
         response = site.post("api/v1/upload", b"a;b 3\n", "")
     assert len(site.distributor.rows) == 1
     assert "may store the file again" in response.json()["notes"][0]

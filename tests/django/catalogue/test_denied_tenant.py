@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from ingest.adapters.catalogue.damage_monitor import DamageMonitor
+from ingest.jobs.storage import StorageMaintenance
 from ingest.storage.files.errors import BucketError
-from ingest.wiring.catalogue import StorageMaintenance
 
 
 def test_maintenance_continues_if_a_damaged_block_cannot_be_checked(

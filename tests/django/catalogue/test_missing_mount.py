@@ -10,9 +10,9 @@ from django.db import connection
 
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.application import installation
+from ingest.jobs.storage import StorageMaintenance
 from ingest.operations.identity import Mismatch
-from ingest.wiring import installation
-from ingest.wiring.catalogue import StorageMaintenance
 
 pytestmark = pytest.mark.django_db
 

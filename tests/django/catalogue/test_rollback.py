@@ -11,9 +11,9 @@ from ingest.adapters.catalogue import identity_records, upload_register
 from ingest.adapters.catalogue.orm_catalogue import CatalogueUnavailableError, OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.application import installation
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError
-from ingest.wiring import installation
 from tests.support.model.ledger import END_MS, EVERYTHING, Ledger
 from tests.support.model.workload import DAY_MS, HOUR_MS
 

@@ -16,8 +16,8 @@ from ingest.api.connect import debuginfo
 from ingest.api.proto import debuginfo_pb2
 from ingest.debuginfo.types import MISSING_MS, RETRY_MS, DebugFile, DebugState
 from ingest.debuginfo.uploads import DebugUploads
-from ingest.wiring.once import override
 from tests.support.formats.native_programs import program
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 from tests.support.storage.memory_bucket import MemoryBucket
 

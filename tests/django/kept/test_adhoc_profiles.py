@@ -12,8 +12,8 @@ from django.test import Client
 
 from ingest.adapters.tenants.orm_adhoc import OrmAdHocProfiles
 from ingest.saved_items import MAX_UPLOADS_BYTES
-from ingest.wiring.once import override
 from tests.support.profiles.pprof import STACKS, pprof
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 pytestmark = pytest.mark.django_db

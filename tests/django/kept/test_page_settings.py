@@ -14,7 +14,7 @@ from ingest.adapters.tenants import orm_page_settings
 from ingest.adapters.tenants.orm_page_settings import OrmPageSettings
 from ingest.models import PageSetting
 from ingest.saved_items import SaveResult, Setting
-from ingest.wiring.once import override
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 pytestmark = pytest.mark.django_db

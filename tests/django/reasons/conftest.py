@@ -8,7 +8,7 @@ import pytest
 
 from ingest.profiles.limits import Limits, strictest
 from ingest.querier.service import Querier
-from ingest.wiring import processes
+from tests.support.singletons import override
 from tests.support.site.reason_scene import Scene
 from tests.support.writing.scripted_ingesters import NOW_NS
 
@@ -38,7 +38,7 @@ def scene(settings, db: None) -> Iterator[Scene]:  # type: ignore[no-untyped-def
     made = Scene(settings)
     no_sources: object = None  # a rejected query reaches no source
     querier = Querier(no_sources, made.limits_of, lambda: NOW_NS // 1_000_000)  # type: ignore[arg-type]
-    with processes.override(
+    with override(
         distributor=Forwarding(made),
         querier=querier,
         tenant_settings=Settings(made),

@@ -16,13 +16,13 @@ from ingest.adapters.alerting.report_records import OrmLedger
 from ingest.insights.reports.report import Report
 from ingest.insights.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
 from ingest.insights.service_stats.usage import Period
+from ingest.jobs.reports import send_weekly
 from ingest.models import BlockRecord
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_WEEK
-from ingest.wiring import processes
-from ingest.wiring.reports import send_weekly
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.comparing.fortnight import BOTH, END_MS, Fortnight
+from tests.support.singletons import override
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
 pytestmark = pytest.mark.django_db
@@ -52,7 +52,7 @@ def chat(settings: Any, *responses: ScriptedResponse, **more: object) -> Iterato
         )
     querier = MemoryQuerier(rows, END_MS)
     parts = {"querier": querier, "tenant_settings": default_settings(), "receiver_records": NoRecords()}
-    with serving(*responses) as script, processes.override(**parts):
+    with serving(*responses) as script, override(**parts):
         chosen = {"weekly_report": True, **more}
         settings.INGEST = replace(current.INGEST, release_webhook=script.url, multitenancy_enabled=True, **chosen)
         yield script, querier

@@ -25,12 +25,12 @@ from ingest.distributor.reroute import QueueOutcome
 from ingest.models import AuditEntry
 from ingest.operations.actions import RingActions
 from ingest.operations.types import Timeouts
-from ingest.wiring import processes
 from ring.checks import check_ring_config
 from ring.config import RingConfig
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
+from tests.support.singletons import override
 
 CONFIG = RingConfig(name="command")
 pytestmark = pytest.mark.django_db
@@ -73,7 +73,7 @@ def store(server: str, settings) -> Iterator[RedisRingStore]:  # type: ignore[no
         OrmAuditLog(),
         Timeouts(0.2, 0.2),
     )
-    with processes.override(ring_actions=actions):
+    with override(ring_actions=actions):
         yield made
     blocking.close()
     client.close()
@@ -143,7 +143,7 @@ def test_an_instance_shown_as_unhealthy_can_be_forgotten_before_the_timeout(stor
     assert CONFIG.silence_ms + 1000 < CONFIG.rules.heartbeat_timeout_ms / 2
     store.client.hset(store.key, "heartbeat:i-1", now_ms - CONFIG.silence_ms - 1000)
     assert re.search(r"i-1 +zone-b +UNHEALTHY", run("status"))
-    with processes.override(ring_actions=None, redis=store.client):  # as the command builds them
+    with override(ring_actions=None, redis=store.client):  # as the command builds them
         assert "i-1 is forgotten" in run("forget", "i-1", "--queue", "keep")
 
 

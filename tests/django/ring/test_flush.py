@@ -6,12 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from ingest.application import backup
+from ingest.application import ring as ring_actions
 from ingest.maintenance.backup.errors import BackupError
 from ingest.operations.types import ActionOutcome, ActionResult, Actor
-from ingest.wiring import backup, operations, processes
 from ring.core.hashring import Snapshot
 from ring.core.roster import NO_ROSTER, Roster
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
+from tests.support.singletons import override
 
 
 class SlowRing:
@@ -43,8 +45,8 @@ class SlowRing:
 
 def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: str) -> None:
     ring = SlowRing(states, failing)
-    monkeypatch.setattr(operations, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
-    with processes.override(ring=ring):
+    monkeypatch.setattr(ring_actions, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
+    with override(ring=ring):
         backup.flush_running(Actor("operator", "manage.py"))
 
 

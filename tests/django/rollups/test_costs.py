@@ -15,9 +15,9 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups.schema import COSTS
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
-from ingest.wiring import processes
 from tests.django.rollups.conftest import START_MS, START_NS, TENANT, TYPE, Scene
 from tests.support.profiles.python_stacks import python_stack
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 from tests.support.storage.pushes import Group, Sample
 
@@ -59,12 +59,12 @@ def days(scene: Scene, settings: Any) -> Scene:
 
 
 def get(scene: Scene, **parameters: object) -> dict[str, Any]:
-    with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
+    with override(querier=scene.querier(), tenant_settings=default_settings()):
         return Client().get("/api/v1/costs", {**RANGE, **parameters}, headers={"X-Scope-OrgID": TENANT}).json()
 
 
 def page(scene: Scene, **parameters: object) -> str:
-    with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
+    with override(querier=scene.querier(), tenant_settings=default_settings()):
         return Client().get("/libraries", {**RANGE, "tenant": TENANT, **parameters}).content.decode()
 
 
@@ -99,7 +99,7 @@ def test_blocks_give_the_same_result_where_a_rollup_has_no_costs(
 
 
 def test_the_rollups_of_a_week_are_read_once(days: Scene) -> None:
-    with processes.override(querier=days.querier(), tenant_settings=default_settings()):
+    with override(querier=days.querier(), tenant_settings=default_settings()):
         before = Client().get("/api/v1/costs", RANGE, headers={"X-Scope-OrgID": TENANT}).json()
         for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
             days.bucket.delete(key)

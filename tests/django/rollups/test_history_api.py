@@ -8,9 +8,9 @@ from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.models import BlockRecord, RollupRecord
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
-from ingest.wiring import processes
 from tests.django.rollups.conftest import START_MS, TENANT, TYPE, Scene, profile
 from tests.support.querying.memory_sources import MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import MemoryQuerier, default_settings
 
 
@@ -20,7 +20,7 @@ def test_the_rest_route_returns_the_history_of_a_service(scene: Scene) -> None:
     scene.now_ns += NS_PER_DAY
     scene.compact()
     parameters = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * MS_PER_HOUR}
-    with processes.override(history=scene.service()):
+    with override(history=scene.service()):
         before = Client().get("/api/v1/history", parameters)
         RollupRecord.objects.update(tenant="anonymous")
         BlockRecord.objects.update(tenant="anonymous")
@@ -52,7 +52,7 @@ def test_releases_of_a_month_are_read_from_rollups(scene: Scene) -> None:
     BlockRecord.objects.update(tenant="anonymous")
     month = {"profile_type": TYPE, "from": START_MS, "until": START_MS + 4 * 24 * MS_PER_HOUR}
     parts = {"history": scene.service(), "querier": MemorySources().querier(), "tenant_settings": default_settings()}
-    with processes.override(**parts):
+    with override(**parts):
         found = Client().get("/api/v1/releases", {**month, "query": '{service_name="shop"}'}).json()
     assert found["label"] == "version"
     assert found["releases"] == [
@@ -67,7 +67,7 @@ def test_a_range_of_weeks_is_served_from_rollups(scene: Scene) -> None:
     scene.compact()
     tools = Tools(Caller((TENANT,), True, "http://here", scene.now_ns), "1")
     parameters = {"service": "shop", "from": START_MS, "until": START_MS + 49 * 3_600_000}
-    with processes.override(history=scene.service(), querier=MemoryQuerier([], 0)):
+    with override(history=scene.service(), querier=MemoryQuerier([], 0)):
         found = tools.call("function_history", {**parameters, "function": "work"})
         unknown = tools.call("function_history", {**parameters, "function": "wor"})
     assert found is not None

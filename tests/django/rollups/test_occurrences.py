@@ -12,8 +12,8 @@ from django.test import Client
 from ingest.models import BlockRecord, ProfileDeletion, RollupRecord
 from ingest.querier import occurrences
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
-from ingest.wiring import processes
 from tests.django.rollups.conftest import START_MS, START_NS, TYPE, Scene, profile
+from tests.support.singletons import override
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def merged(scene: Scene) -> Scene:
 
 
 def get(scene: Scene, **parameters: object) -> dict[str, Any]:
-    with processes.override(history=scene.service()):
+    with override(history=scene.service()):
         found = Client().get(
             "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR - 1, **parameters}
         )

@@ -19,6 +19,7 @@ from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.read_path.block_cache import BlockCache
+from ingest.jobs.compaction import carry_out_all
 from ingest.maintenance.compaction.worker import Compactor
 from ingest.maintenance.sums import builder
 from ingest.maintenance.sums.service import GRACE_MS, LEASE_MS
@@ -142,7 +143,7 @@ def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, s
         for operation in (
             lambda: site.push(late),
             site.flush,
-            lambda: list(compaction.carry_out_all()),
+            lambda: list(carry_out_all()),
             site.update_sums,
             lambda: deployment.delete(deletion),
             lambda: (deployment.advance_to(END_MS + 4 * DAY_MS), site.settle()),

@@ -13,7 +13,7 @@ from django.test import Client
 
 from ingest.models import Tenant, TenantChange
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
-from ingest.wiring import processes
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 pytestmark = pytest.mark.django_db
@@ -23,7 +23,7 @@ ADD = "/admin/ingest/tenant/add/"
 
 @pytest.fixture
 def page(admin_client: Client) -> Iterator[Client]:
-    with processes.override(tenant_settings=default_settings()):
+    with override(tenant_settings=default_settings()):
         yield admin_client
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError, call_command
 
-from ingest.wiring.rules import groups_of
+from ingest.application.rule_groups import groups_of
 
 pytestmark = pytest.mark.django_db
 

@@ -15,11 +15,11 @@ from ingest.api.mcp.endpoints import EndpointLines, read_endpoint_lines
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.service_lines import endpoint_lines, line_table_lines
 from ingest.text.units import parse_stored_duration
-from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, open_row, text_of
 
@@ -46,7 +46,7 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
     before = run(DAY_S, USUAL, "web-1") + run(DAY_S, USUAL, HOST)
     others, slow = run(today, USUAL, "web-1"), run(today, SLOW, HOST)
     traffic.run((today + 310, today + 340), [], version="1")
-    with in_process(tmp_path, START_MS + 1000 * (today + 600)) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, START_MS + 1000 * (today + 600)) as deployment, override(inbox=FixedInbox()):
         push(deployment, traffic.profiles)
 
         def page(path, start_s=today, **parameters):

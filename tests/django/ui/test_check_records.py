@@ -13,9 +13,10 @@ from ingest.adapters.alerting import destination_records, finding_records, incid
 from ingest.adapters.alerting.earlier_findings import decode_incident, encode_incident
 from ingest.alerting.rules.notifier import Receiver
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
+from ingest.jobs import incidents
 from ingest.models import AttentionRecord, CheckRecord, IncidentDelivery, IncidentRecord
-from ingest.wiring import incidents, processes
 from tests.support.querying.memory_sources import MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 pytestmark = pytest.mark.django_db
@@ -97,7 +98,7 @@ def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(cl
             if pending.is_for(receiver := Receiver(name, None, send)):
                 pending.tell(receiver)
 
-    with processes.override(querier=MemorySources().querier(), tenant_settings=default_settings()):
+    with override(querier=MemorySources().querier(), tenant_settings=default_settings()):
         client.post(
             "/api/v1/receivers", {"name": "a", "url": "http://chat.example", "incidents": True}, "application/json"
         )

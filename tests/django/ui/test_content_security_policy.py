@@ -11,8 +11,8 @@ import pytest
 from django.http import HttpResponse
 from django.test import Client
 
-from ingest.wiring import processes
 from tests.support.querying.memory_sources import MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 MAIN = Path(__file__).resolve().parents[3] / "static" / "phlare" / "main.js"
@@ -41,7 +41,7 @@ PAGES = [
 @pytest.fixture(autouse=True)
 def _no_profiles() -> Iterator[None]:
     """An empty querier for the server-rendered pages."""
-    with processes.override(querier=MemorySources().querier(), tenant_settings=default_settings()):
+    with override(querier=MemorySources().querier(), tenant_settings=default_settings()):
         yield
 
 

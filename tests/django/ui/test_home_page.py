@@ -10,9 +10,9 @@ from django.test import Client
 
 from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.kinds import FindingKind
-from ingest.wiring import processes
 from tests.support.findings.stored_incidents import store_findings
 from tests.support.querying.memory_sources import MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
 
 pytestmark = pytest.mark.django_db
@@ -22,7 +22,7 @@ HOSTILE = "<script>alert(1)</script>"
 @pytest.fixture
 def inbox() -> Iterator[FixedInbox]:
     made = FixedInbox()
-    with processes.override(inbox=made, querier=MemorySources().querier(), tenant_settings=default_settings()):
+    with override(inbox=made, querier=MemorySources().querier(), tenant_settings=default_settings()):
         yield made
 
 

@@ -14,16 +14,19 @@ from ingest.adapters.alerting import destination_records, incident_records
 from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.notifier import AlertOrigin, Receiver
 from ingest.alerting.rules.payloads import AGAIN_MS, for_webhook
+from ingest.application import silences
+from ingest.application.incidents import get_incident, get_links
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.findings import Finding
+from ingest.jobs import incidents
 from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
 from ingest.profiles.retention_rules import Periods, parse_retention_rules
 from ingest.text.service_lines import finding_lines, history_lines
-from ingest.wiring import incidents, processes, silences
 from tests.support.findings.simulated_process import Call, SimulatedProcess, tenant_of
 from tests.support.findings.stored_incidents import store_findings
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
 from tests.support.querying.memory_sources import MemorySources
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
 from tests.support.site.page_text import text_of
 
@@ -77,7 +80,7 @@ def outage() -> Iterator[Outage]:
     for minute in (12, 32):
         recovered.count(60 * minute, Call(0, 0.028, (("method", "GET"), ("route", "/price"))))
     querier = tenant_of(recovered).querier(outage.start_ms + 120 * MINUTE_MS)
-    with processes.override(inbox=FixedInbox(), querier=querier, tenant_settings=default_settings()):
+    with override(inbox=FixedInbox(), querier=querier, tenant_settings=default_settings()):
         yield outage
 
 
@@ -135,7 +138,7 @@ def test_a_silence_of_warnings_does_not_hide_the_escalation(client: Client, outa
 
 
 def test_without_successful_calls_an_incident_ends_as_unobserved(client: Client, outage: Outage, chat: None) -> None:
-    with processes.override(querier=MemorySources().querier()):
+    with override(querier=MemorySources().querier()):
         assert outage.run(10, 40) == ["firing"]
         assert outage.run(41, 41) == ["firing", "resolved"]
     assert outage.received[-1]["text"].startswith("No longer observed: inventory was slow for at least 10 min")
@@ -199,7 +202,7 @@ def test_pages_and_commands_show_the_same_incident(client: Client, outage: Outag
     assert len(current["findings"]) == 3
     assert current["incidents"] == history["incidents"]
     assert [next(finding_lines(current, "gateway"))] == list(history_lines(history, ""))
-    assert incidents.get_incident("other", history["incidents"][0]["id"]) is None
+    assert get_incident("other", history["incidents"][0]["id"]) is None
 
 
 def test_names_stay_text(client: Client, outage: Outage) -> None:
@@ -230,4 +233,4 @@ def test_a_name_that_a_user_gave_wins_within_its_tenant(client: Client, outage: 
     assert client.post("/destinations?service=x", {"destination": "a:1", "name": "bank"}).url == "/service?service=x"
     assert client.post("/destinations", {"destination": "redis GET", "name": "cache"}).status_code == 400
     destination_records.save_matches(TENANT, {"a:1": "blog", **dict.fromkeys(LINKS, "")}, 2)
-    assert (incidents.get_links([TENANT]), incidents.get_links(["other"])) == ({"a:1": "bank"}, {})
+    assert (get_links([TENANT]), get_links(["other"])) == ({"a:1": "bank"}, {})

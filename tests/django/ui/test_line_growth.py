@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles.stacks.columns import Labels
-from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.django.ui.test_service_pages import END_MS, MS, SERVER, GetPage, Stacks, bucket, uploads
 from tests.support.model.in_process import in_process
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import line_rows, open_row, text_of
 
@@ -57,7 +57,7 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
         profiles += uploads(minute(0, 0), at, QUOTE, version="1", service_name="prices")
         profiles += uploads(minute(200, 0), at + 10, QUOTE, version="2", service_name="prices")
         profiles += uploads(slow, at + 10, QUOTE | {"span_id": f"{at:016x}"}, version="2")
-    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
 
         def get(path: str, **parameters: str) -> str:

@@ -12,13 +12,13 @@ from django.contrib.auth.models import User
 from django.contrib.staticfiles import finders
 from django.test import Client
 
-from ingest.wiring import processes
 from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import InstanceState
 from ring.status import InstanceStatus, RingStatus, ring_status
+from tests.support.singletons import override
 
 ROOT = Path(__file__).resolve().parents[3]
 SCRIPTS = sorted((ROOT / "static" / "phlare").glob("*.js"))
@@ -120,7 +120,7 @@ def test_an_empty_database_shows_how_to_push_to_this_server(client: Client) -> N
     ],
 )
 def test_the_ring_is_a_page_or_json_by_the_accept_header(client: Client, accept: str, is_json: bool) -> None:
-    with processes.override(ring_view=FixedRingView(ring_of())):
+    with override(ring_view=FixedRingView(ring_of())):
         response = client.get("/ring", headers={"Accept": accept})
     assert response["Content-Type"].startswith("application/json" if is_json else "text/html")
     assert "Accept" in response["Vary"]
@@ -142,7 +142,7 @@ def test_only_staff_gets_the_confirmation_dialog_for_ring_actions(
 
 def test_every_member_is_listed_with_its_activity(client: Client) -> None:
     ring = ring_of("ingester-1", "ingester-2")
-    with processes.override(ring_view=FixedRingView(ring, frozenset({"ingester-2"}))):
+    with override(ring_view=FixedRingView(ring, frozenset({"ingester-2"}))):
         document = client.get("/ring", headers={"Accept": "application/json"}).json()
     first, second = document["instances"]
     assert (first["id"], first["shown_state"], first["queue_depth"]) == ("ingester-1", "ACTIVE", 3)

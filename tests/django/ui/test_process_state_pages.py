@@ -20,12 +20,12 @@ from ingest.profiles.call_types import PROFILER_COST
 from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
-from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import DAY_MS
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, line_rows, text_of
 
@@ -63,7 +63,7 @@ class Site:
 
 @contextmanager
 def site_with(folder: Path, *senders: SimulatedProcess) -> Iterator[Site]:
-    with in_process(folder, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(folder, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, [profile for sender in senders for profile in sender.pushes()])
         deployment.flush(INGESTERS[0], evict=True)
         yield Site(deployment)

@@ -15,12 +15,12 @@ from django.test import Client
 
 from ingest.profiles.stacks.columns import Labels
 from ingest.text.service_lines import endpoint_lines, line_table_lines
-from ingest.wiring import processes
 from tests.django.test_call_storage import START_MS, push
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import in_process
 from tests.support.model.workload import DAY_MS, HOUR_MS
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, line_rows, open_row, text_of
 
@@ -107,7 +107,7 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
             memory: Stacks = {"memory": [(own(20), ((10 * (minute - first + 1) * MIB),) * 2)]}
             profiles += uploads(memory, minute, {}, pod=pod, version="1.5")
     profiles += uploads({"sql": [(own(1, EXECUTE), (900, MS))]}, 50, {}, pod="b", version="1.5")  # at start-up
-    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
         deployment.flush(INGESTERS[0], evict=True)
 
@@ -180,7 +180,7 @@ def test_notable_stalls_are_named_beside_their_victims(tmp_path: Path) -> None:
             profiles += uploads(
                 stalls, minute, {"route": "/<i>slots", "method": "GET"}, service_name=service, process=process
             )
-    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
 
         def get(path: str, **parameters: str) -> str:
@@ -220,7 +220,7 @@ def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_fo
         for upload in uploads(stacks, minute, labels, pod=version, version=version)
     ]
     profiles += uploads({"calls": OLD["calls"], "process_cpu": OLD["process_cpu"]}, 59, labels, service_name="plain")
-    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
         html, service, plain = (
             deployment.get(path, {"from": START_MS, "until": END_MS, **BOOKS, **more}).decode()
@@ -270,7 +270,7 @@ def test_memory_does_not_add_a_pod_to_the_pod_that_it_replaced(tmp_path: Path, o
     for pod, minutes, size in (("old", range(50, old_pod_until), 100 * MIB), ("new", [59], 80 * MIB)):
         for minute in minutes:
             profiles += uploads(NEW | {"memory": [(own(20), (size, size))]}, minute, {}, pod=pod, version="1.5")
-    with in_process(tmp_path, END_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
         home = deployment.get("/overview", {"from": START_MS, "until": END_MS}).decode()
     assert figures(home, "shop 1.5")["memory"] == expected

@@ -11,8 +11,8 @@ import pytest
 from django.test import Client
 
 from ingest.ui.time_zone import COOKIE
-from ingest.wiring import processes
 from tests.support.querying.memory_sources import NOW_MS
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
 from tests.unit.insights.service_stats.test_overview import START_MS, Fleet, rolled_back
 
@@ -27,7 +27,7 @@ def shown() -> Iterator[Callable[..., str]]:
         fleet.ran("<b>large", 4, hours_ago)
         fleet.ran("shop", 2 - hours_ago, hours_ago, version=version)
     fleet.held("cache", 1 << 20, minutes=0)
-    with processes.override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
+    with override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
         yield (
             lambda **parameters: (
                 Client().get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content.decode()
@@ -55,9 +55,7 @@ def test_services_are_sorted_and_filtered(shown: Callable[..., str], parameters:
 @pytest.mark.parametrize(("cookie", "zone"), [("", "UTC"), ("Asia/Kathmandu", "Asia/Kathmandu"), ("Mars/Base", "UTC")])
 def test_a_rollback_is_named_with_its_time_in_the_chosen_zone(client: Client, cookie: str, zone: str) -> None:
     client.cookies[COOKIE] = cookie
-    with processes.override(
-        querier=rolled_back(25).sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()
-    ):
+    with override(querier=rolled_back(25).sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
         page = client.get("/overview", {"from": START_MS, "until": NOW_MS}).content.decode()
     at = datetime.fromtimestamp((NOW_MS - 25 * 60_000 - 1) // 1000, ZoneInfo(zone))
     assert re.search(rf'>1.4 <small>rolled back from 1.5 at <time [^>]+ {zone}">[^<]+ {at:%H:%M}<', page)

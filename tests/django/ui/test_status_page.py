@@ -10,9 +10,9 @@ from django.conf import settings
 from django.test import Client
 
 from ingest.operations.health import ComponentCheck, HealthChecks
-from ingest.wiring import processes
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView, ring_of
+from tests.support.singletons import override
 
 
 def reject() -> str:
@@ -27,7 +27,7 @@ def parts() -> Iterator[None]:
         lambda: 5.0,
     )
     ring = FixedRingView(ring_of("ingester-1", "ingester-2"))
-    with processes.override(health_checks=checks, ring_view=ring, source_probe=lambda source: ""):
+    with override(health_checks=checks, ring_view=ring, source_probe=lambda source: ""):
         yield
 
 
@@ -74,7 +74,7 @@ def test_an_ingester_whose_heartbeat_is_old_is_down(client: Client) -> None:
         def stale_seconds(self) -> float:
             return 12.0
 
-    with processes.override(health_checks=HealthChecks([], lambda: 0.0), ring_view=Late(ring_of("ingester-1"))):
+    with override(health_checks=HealthChecks([], lambda: 0.0), ring_view=Late(ring_of("ingester-1"))):
         document = client.get("/api/v1/status").json()
     (ingester,) = [one for one in document["components"] if one["kind"] == "ingester"]
     assert ingester["health"] == "down"
@@ -89,7 +89,7 @@ def test_an_ingester_that_serves_no_read_is_down_despite_its_heartbeat(client: C
         return ""
 
     ring = FixedRingView(ring_of("ingester-1", "ingester-2"))
-    with processes.override(health_checks=HealthChecks([], time.monotonic), ring_view=ring, source_probe=probe):
+    with override(health_checks=HealthChecks([], time.monotonic), ring_view=ring, source_probe=probe):
         document = client.get("/api/v1/status").json()
     unresponsive, other = (one for one in document["components"] if one["kind"] == "ingester")
     assert (unresponsive["health"], unresponsive["latency_ms"]) == ("down", None)
@@ -108,7 +108,7 @@ def test_an_ingester_that_is_not_readable_is_not_probed(client: Client) -> None:
         requested.append(source)
         return ""
 
-    with processes.override(
+    with override(
         health_checks=HealthChecks([], time.monotonic), ring_view=Late(ring_of("ingester-1")), source_probe=probe
     ):
         client.get("/api/v1/status")

@@ -23,6 +23,7 @@ from tests.support.comparing.traffic import Route, Traffic
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.reference import Condition, Query
 from tests.support.model.workload import HOUR_MS, MINUTE_MS
+from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import text_of
 
@@ -35,7 +36,7 @@ BEFORE, AFTER, SEARCH = Route("/cart", 1, 21, 30), Route("/cart", 1, 38, 50, 41)
 def shop(tmp_path: Path) -> Iterator[InProcessDeployment]:
     """Release 1.5 has run for 15 minutes."""
     traffic = Traffic(START_MS).run((0, 900), [BEFORE, SEARCH], version="1.4")
-    with in_process(tmp_path, START_MS + 30 * MINUTE_MS) as deployment, processes.override(inbox=FixedInbox()):
+    with in_process(tmp_path, START_MS + 30 * MINUTE_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, traffic.run((900, 1800), [AFTER, SEARCH], version="1.5").profiles)
         yield deployment
 

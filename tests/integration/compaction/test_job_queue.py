@@ -18,12 +18,14 @@ from django.test import override_settings
 
 from ingest import tasks
 from ingest.adapters.redis.keys import GENERAL_QUEUE
+from ingest.application import installation
+from ingest.jobs import compaction, storage
 from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.models import CompactionJob
-from ingest.wiring import catalogue, compaction, installation
-from ingest.wiring.once import override
+from ingest.wiring import compaction as compaction_wiring
 from tests.django.compaction.conftest import Scene, SetMerger
 from tests.integration.ring.conftest import Server
+from tests.support.singletons import override
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]
 PROFILES = list(range(40, 100))
@@ -43,9 +45,9 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
     made = Scene(tmp_path)
     for number in range(3):
         made.upload(PROFILES, f"ingester-{number}")
-    for module in (compaction, catalogue, installation):
+    for module in (compaction, compaction_wiring, storage, installation):
         monkeypatch.setattr(module, "upload_bucket", lambda: made.bucket)
-    for module in (catalogue, installation):
+    for module in (storage, installation):
         monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
     monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # these blocks have nothing to roll up
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)
@@ -65,7 +67,7 @@ def sent(client: redis.Redis) -> list[tuple[str, Any]]:
 def test_a_planning_run_sends_a_job_id_and_each_finished_job_sends_the_next(scene: Scene, client: redis.Redis) -> None:
     tasks.compact()
     assert sent(client) == [], "not before the database is known to belong to the bucket"
-    catalogue.get_storage_maintenance().check()
+    storage.get_storage_maintenance().check()
     tasks.compact()
     first = sent(client)
     assert [task for task, _ in first] == [tasks.compact_job.name]

@@ -14,6 +14,7 @@ from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.adapters.write_path.orphans import Orphans
 from ingest.adapters.write_path.redis_queues import RedisQueues
 from ingest.distributor.reroute import AbsenceWatch
+from ingest.jobs.ticks import request_maintenance
 from ingest.wiring import processes
 from ring.client import RingClient
 from ring.config import DEFAULT_NAME, RingConfig
@@ -22,6 +23,7 @@ from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.integration.ring.conftest import eventually
 from tests.support.cluster.tasks import task_message
+from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration
 
@@ -115,9 +117,9 @@ def test_an_ingester_is_reached_on_the_queue_that_it_announces(client: redis.Red
         entry = Instance(instance, queue, "", InstanceState.ACTIVE, (1,), registered_ms=1)
         assert ring.store.publish(entry, None, "it starts")
     ring.refresh()
-    with processes.override(ring=ring, redis=client):
+    with override(ring=ring, redis=client):
         assert [processes.write_address(one) for one in ("older", "newer")] == ["ingester.older", "prod/ingester.newer"]
-        assert set(processes.request_maintenance(flush=False)) == {"older", "newer"}
+        assert set(request_maintenance(flush=False)) == {"older", "newer"}
     assert (client.llen("ingester.older.read"), client.llen("prod/ingester.newer.read")) == (1, 1)
 
 

@@ -21,10 +21,11 @@ from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
 from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.application import receivers
 from ingest.text.networks import parse_blocklist
-from ingest.wiring import processes, receivers
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
+from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration
 
@@ -37,7 +38,7 @@ def chat(client: redis.Redis, settings) -> Iterator[Script]:  # type: ignore[no-
     """A configured chat that rejects three messages and accepts the later messages."""
     with (
         serving(*[ScriptedResponse(404, f"no hook {PASSWORD}")] * 3, ScriptedResponse(200, "ok")) as server,
-        processes.override(redis=client),
+        override(redis=client),
     ):
         url = server.url.replace("//", f"//root:{PASSWORD}@")
         names = {"alert_webhook": f"{url}/hooks/x1234567", "alertmanager_urls": (url, url), "release_webhook": url}

@@ -12,9 +12,10 @@ import pytest
 import redis
 
 from ingest.adapters.redis.keys import RETENTION_KEY
+from ingest.jobs import retention
 from ingest.maintenance.retention.service import RetentionResult
-from ingest.wiring import processes, retention
 from tests.integration.ring.conftest import Server
+from tests.support.singletons import override
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]
 
@@ -51,7 +52,7 @@ def client() -> Iterator[redis.Redis]:
 @pytest.mark.quick
 def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
     counted = Counted()
-    with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
+    with override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
         assert retention.retain() == RetentionResult()
         assert retention.retain() == RetentionResult()
     assert (counted.rounds, counted.meanwhile) == (2, [None, None])
@@ -62,7 +63,7 @@ def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
 def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
     counted = Counted()
     assert client.lock(RETENTION_KEY, timeout=retention.LOCK_SECONDS, blocking=False).acquire()
-    with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
+    with override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
         assert retention.retain() is None
         assert 0 < client.pttl(RETENTION_KEY) <= retention.LOCK_SECONDS * 1000
         client.pexpire(RETENTION_KEY, 0)
@@ -71,5 +72,5 @@ def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
 
 def test_without_redis_nothing_is_run(client: redis.Redis) -> None:
     unreachable = redis.Redis(unix_socket_path="/nowhere/redis.sock")
-    with processes.override(redis=unreachable, retention=Counted()):
+    with override(redis=unreachable, retention=Counted()):
         assert retention.retain() is None

@@ -10,13 +10,13 @@ from django.test import Client
 
 from ingest.adapters.cluster.ring_view import RingView
 from ingest.operations.health import HealthChecks
-from ingest.wiring import processes
 from ring.client import RingClient
 from ring.config import RingConfig
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.integration.ring.conftest import Server, eventually
+from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 
 pytestmark = pytest.mark.integration
@@ -38,7 +38,7 @@ def test_ring_api_status_api_and_history_agree_on_a_heartbeat_timeout(server: Se
         checks, view = HealthChecks([], time.monotonic), RingView(reader, store.client, 60)
         health = FixedHealth(reader.snapshot, reader.now_ms())
         parts = {"ring_view": view, "health_watch": health, "started_seconds": time.monotonic() - 3600}
-        with processes.override(health_checks=checks, source_probe=lambda source: "", **parts):
+        with override(health_checks=checks, source_probe=lambda source: "", **parts):
             ring, status = (client.get(f"/api/v1/{path}").json() for path in ("ring", "status"))
         assert ring["healthy_count"] == 2
         assert {one["id"]: one["shown_state"] for one in ring["instances"]}["c"] == "UNHEALTHY"

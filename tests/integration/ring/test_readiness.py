@@ -11,6 +11,7 @@ import pytest
 from ingest.wiring import processes
 from ring.lifecycler import Lifecycler
 from tests.integration.ring.conftest import Cluster, eventually, wait_until_active
+from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration
 
@@ -98,7 +99,7 @@ def test_the_first_request_of_a_new_process_finds_the_ring(cluster: Cluster, set
     cluster.active("a")
     settings.REDIS_URL, settings.REDIS_SOCKET_OPTIONS = f"unix://{cluster.server.socket}", {}
     settings.RING = cluster.config
-    with processes.override(ring=None):
+    with override(ring=None):
         ring = processes.get_ring()
         try:
             assert list(ring.snapshot.topology.ids) == ["a"]

@@ -12,8 +12,8 @@ from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.scope import CheckResult
 from ingest.insights.findings.state import CheckKey, CheckRow
 from ingest.insights.incidents.tracking import track
+from ingest.jobs.incidents import _subscribers
 from ingest.models import IncidentDelivery, IncidentRecord
-from ingest.wiring.incidents import _subscribers
 from tests.support.findings.troubles import MINUTE_MS, cascade, linked
 
 

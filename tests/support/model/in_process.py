@@ -30,11 +30,13 @@ from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_settings import TenantSettings
+from ingest.application import installation
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.jobs.compaction import carry_out_all
 from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.maintenance.sums import plan as sum_plan
 from ingest.maintenance.sums.service import GRACE_MS
@@ -57,10 +59,11 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.slices import joined, sliced
 from ingest.storage.block.shipper import ship_block
-from ingest.wiring import compaction, installation, once, processes, retention
+from ingest.wiring import compaction, processes, retention
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.reference import Query
 from tests.support.model.workload import CPU, DAY_MS, HOUR_MS, SERVICES
+from tests.support.singletons import override
 from tests.support.site.fakes import NoTenants
 
 _NS_PER_MS = 1_000_000
@@ -203,7 +206,7 @@ class InProcessDeployment:
 
     def compact(self) -> None:
         self.now_ms += 1  # so that these jobs are later than the previous operation
-        outcomes = [(done.outcome, done.reason) for done in compaction.carry_out_all()]
+        outcomes = [(done.outcome, done.reason) for done in carry_out_all()]
         assert set(outcomes) <= {("done", "")}
         compaction.get_sum_maintenance().run()
         self._run_retention()
@@ -310,7 +313,7 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
             ]
         )
         try:
-            with once.override(**stale, tenant_settings=tenants, distributor=distributor, inbox_buffer=inbox):
+            with override(**stale, tenant_settings=tenants, distributor=distributor, inbox_buffer=inbox):
                 yield deployment
         finally:
             deployment.close()

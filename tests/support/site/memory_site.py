@@ -14,7 +14,7 @@ django.setup()
 
 from django.core.wsgi import get_wsgi_application  # noqa: E402
 
-from ingest.wiring import processes  # noqa: E402
+from tests.support.singletons import override  # noqa: E402
 from tests.support.site.fakes import MemoryDistributor, MemoryQuerier, default_settings  # noqa: E402
 from tests.support.site.upload_times import MemoryUploadTimes  # noqa: E402
 
@@ -22,7 +22,7 @@ _now_ms = time.time_ns() // 1_000_000
 _distributor = MemoryDistributor(_now_ms)
 _parts = ExitStack()
 _parts.enter_context(
-    processes.override(
+    override(
         distributor=_distributor,
         querier=MemoryQuerier(_distributor.rows, _now_ms),
         tenant_settings=default_settings(),

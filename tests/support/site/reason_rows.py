@@ -19,9 +19,9 @@ from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
 from ingest.time_units import NS_PER_HOUR
-from ingest.wiring import processes
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.profiles.pprof_model import Profile, Sample
+from tests.support.singletons import override
 from tests.support.site.reason_scene import PUSH, TENANT, Labels, Responses, Scene
 from tests.support.writing.scripted_ingesters import NOW_NS, always
 
@@ -166,7 +166,7 @@ def without_credentials(scene: Scene) -> Responses:
 def with_unknown_tokens(scene: Scene) -> Responses:
     """Send a token while the token table is not loaded."""
     scene.settings.ACCESS_ENABLED = True
-    with processes.override(token_table=UnreadTokens()):
+    with override(token_table=UnreadTokens()):
         return with_header("Authorization", "Bearer phl_" + "x" * 43, b"x")(scene)
 
 

@@ -1,0 +1,145 @@
+"""Authentication and authorization for the API, the pages, the admin and the commands."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Collection
+from datetime import UTC, datetime
+from typing import Any
+
+from django.conf import settings
+from django.db import transaction
+
+from ingest.access.new_tenants import NewTenant, find_new
+from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
+from ingest.access.types import AccessAction, Scope
+from ingest.adapters import login_backend, sso_backend
+from ingest.adapters.catalogue.revocations import write_revocations_on_commit
+from ingest.adapters.redis.redis_copy import RedisCopy
+from ingest.adapters.tenants import membership_records, token_records
+from ingest.adapters.tenants.tenant_names import known_tenants
+from ingest.adapters.tenants.token_table import Tokens, TokenTable
+from ingest.clock import unix_ms
+from ingest.models import ApiToken
+from ingest.operations.types import Actor
+from ingest.wiring.singleton import singleton
+from ingest.wiring.tenants import get_redis_of_copies
+
+# Re-exported for the API and the pages, which may not import adapters.
+count_denied = login_backend.count_denied
+principal_of_user = membership_records.principal_of_user
+source_address = login_backend.source_address
+sync_rights = sso_backend.sync_rights
+
+
+@singleton
+def get_token_table() -> TokenTable:
+    """Return the cache of API tokens, which a background thread refreshes."""
+    made = _new_token_table()
+    made.start()
+    return made
+
+
+def _new_token_table() -> TokenTable:
+    copy: RedisCopy[Tokens] = RedisCopy(get_redis_of_copies(), "tokens", dict[str, KnownToken])
+    return TokenTable(token_records, unix_ms, copy)
+
+
+def _renew_copy() -> None:
+    """Update the copy of the tokens in Redis as soon as the transaction commits.
+
+    Otherwise, if the database went down before the next poll, a revoked token would work throughout the outage.
+    """
+    transaction.on_commit(lambda: _new_token_table().refresh())
+
+
+def access_problems() -> list[str]:
+    """Return the reasons why this process cannot authenticate requests yet.
+
+    The result is empty if authentication works or access control is off.
+    """
+    if not settings.ACCESS_ENABLED or get_token_table().is_known:
+        return []
+    return ["API tokens have not been loaded yet: the database is unavailable."]
+
+
+def new_tenant(tenant: str) -> NewTenant | None:
+    """Return a NewTenant, or None if `tenant` already exists. The NewTenant may suggest a similar existing name.
+
+    Raises django.db.DatabaseError.
+    """
+    return find_new(tenant, known_tenants())
+
+
+def create_token(token: ApiToken, actor: Actor) -> str:
+    """Generate a secret for ``token``, save it, and return the plain-text token, which is not stored anywhere.
+
+    Raises ValidationError and django.db.DatabaseError.
+    """
+    new = new_token(secrets.token_bytes(RANDOM_BYTES))
+    token.full_clean(exclude=["prefix", "digest"])
+    token_records.save_new_token(token, new, actor)
+    return new.text
+
+
+def change_token(token: ApiToken, actor: Actor) -> None:
+    """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
+    token_records.save_changed_token(token, actor)
+    _renew_copy()
+    write_revocations_on_commit()
+
+
+def revoke_token(token: ApiToken, actor: Actor) -> bool:
+    """Revoke a token permanently. Return False if it was already revoked. Raises django.db.DatabaseError."""
+    was_live = token_records.revoke_token(token, actor)
+    _renew_copy()
+    write_revocations_on_commit()
+    return was_live
+
+
+def unsaved_token(tenant: str, name: str, scopes: Collection[Scope], expires_at: datetime | None) -> ApiToken:
+    """Return an unsaved token to pass to :func:`create_token`."""
+    token = ApiToken(tenant=tenant, name=name, expires_at=expires_at)
+    token_records.set_scopes(token, scopes)
+    return token
+
+
+def list_tokens(tenant: str | None = None) -> list[ApiToken]:
+    """Return a tenant's tokens, or all tokens if the tenant is None.
+
+    Revoked and expired tokens are included. Raises django.db.DatabaseError.
+    """
+    return list(ApiToken.objects.all() if tenant is None else ApiToken.objects.filter(tenant=tenant))
+
+
+def find_token_by_prefix(prefix: str) -> ApiToken | None:
+    """Return the token with this prefix, revoked or not. Raises django.db.DatabaseError."""
+    if not is_prefix(prefix):
+        return None  # PostgreSQL rejects some strings, such as those with NUL
+    found: ApiToken | None = ApiToken.objects.filter(prefix=prefix).first()
+    return found
+
+
+def token_document(token: ApiToken) -> dict[str, Any]:
+    """Serialize the non-secret fields of a token."""
+    return {
+        "prefix": token.prefix,
+        "name": token.name,
+        "tenant": token.tenant,
+        "scopes": sorted(token_records.scopes_of(token)),
+        "created_at": _shown(token.created_at),
+        "created_by": token.created_by,
+        "expires_at": _shown(token.expires_at),
+        "revoked_at": _shown(token.revoked_at),
+        "last_used_at": _shown(token.last_used_at),
+    }
+
+
+def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:
+    """Count a denied request and record it in the audit log, subject to throttling."""
+    login_backend.count_denied(reason)
+    login_backend.login_limiter.record_denial(actor, AccessAction.DENIED, tenant, message)
+
+
+def _shown(when: datetime | None) -> str | None:
+    return None if when is None else when.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")

@@ -1,0 +1,11 @@
+"""The wall clock, for the edges of the server. The core takes the time as a parameter."""
+
+from __future__ import annotations
+
+import time
+
+from ingest.time_units import NS_PER_MS
+
+
+def unix_ms() -> int:
+    return time.time_ns() // NS_PER_MS

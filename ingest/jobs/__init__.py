@@ -1,0 +1,1 @@
+"""Background work: what the Celery tasks do, and when it is due."""

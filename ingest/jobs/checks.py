@@ -1,0 +1,251 @@
+"""Runs the checks on a worker. Each lane has its own threads, and so has the step from findings to messages."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache, lru_cache, partial
+from typing import Final
+
+import structlog
+from django.conf import settings
+
+from ingest.adapters.alerting import destination_records, finding_records, incident_records
+from ingest.adapters.alerting.check_metrics import observe_check
+from ingest.adapters.read_path.priority import BackgroundReads, in_background
+from ingest.alerting.rules.alert_groups import group_alerts
+from ingest.alerting.rules.alerts import AlertState
+from ingest.alerting.rules.evaluation import RetryLaterError
+from ingest.application.health_status import check_once
+from ingest.application.rule_groups import evaluated, groups_of
+from ingest.clock import unix_ms
+from ingest.inbox.types import METRICS_PUSH, PushStatus
+from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.findings.alerts import alert_subject, charted_quantity
+from ingest.insights.findings.call_series import HourlySeriesCache
+from ingest.insights.findings.checks import CHECKS, SERVICES, Lane
+from ingest.insights.findings.findings import Sparkline, Values
+from ingest.insights.findings.scope import CheckSources
+from ingest.insights.findings.watch import SLICE_SECONDS, CheckRun
+from ingest.jobs import incidents
+from ingest.operations.job_lane import JobLane
+from ingest.operations.periodic import BackgroundRunner
+from ingest.profiles.call_types import OUTGOING_CALLS
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.profiles.reasons import Reason
+from ingest.promql.evaluate import Range
+from ingest.promql.series import QueryError, Vector
+from ingest.querier.types import UnavailableError
+from ingest.wiring import processes
+from ingest.wiring.calls import get_verdicts
+from ingest.wiring.inbox import get_inbox
+from ingest.wiring.metrics import get_comparer, get_duration_history
+from ingest.wiring.singleton import singleton
+from ring.core.availability import Coverage
+
+log = structlog.get_logger(__name__)
+
+#: Range and step of sparklines. Function metrics are read from profiles for at most two hours.
+_CHART_MS, _STEP_MS, _CHART_TEXT = 80 * 60_000, 4 * 60_000, "80 minutes"
+#: Maximum number of rules whose alerts get a sparkline.
+_MAX_DRAWN: Final = 20
+#: Ticks between two analyses of a tenant.
+_TICKS_PER_ANALYSIS: Final = 4
+#: Tenants that have not pushed for this long are not analysed.
+_ACTIVE_MS: Final = 3 * 86_400_000
+#: A service that is running pushes at least this often.
+_PUSH_INTERVAL_MS: Final = 75_000
+#: The next job of a lane waits this long for a slow one. Checks of costs can wait, and should not add up their load.
+_PATIENCE_SECONDS, _BACKGROUND_PATIENCE_SECONDS = 2.0, 3 * SLICE_SECONDS
+#: Checks count as stopped after this many intervals without a complete round.
+_OVERDUE_INTERVALS: Final = 5
+_INCIDENTS: Final = "incidents"
+
+
+def start_round(with_analysis: bool) -> None:
+    """Start the checks that are due. Each lane then starts those that need its results.
+
+    Without ``with_analysis``, only the short checks for deaths, outages and hangs run.
+    """
+    _start(Lane.TICK)
+    if with_analysis:
+        _start(Lane.MINUTE)
+
+
+def are_checks_running() -> bool:
+    """Return whether the workers have lately run everything that can cause a message. Raises UnavailableError."""
+    checks = [check.name for check in CHECKS if check.lane is not Lane.BACKGROUND]
+    return finding_records.have_run((Lane.TICK, Lane.MINUTE, _INCIDENTS), checks, unix_ms() - _overdue_ms())
+
+
+def _start(lane: str) -> None:
+    _get_lane_runners()[lane].start_round()
+
+
+@singleton
+def _get_lane_runners() -> dict[str, BackgroundRunner]:
+    return {lane: _new_lane_runner(lane) for lane in (*Lane, _INCIDENTS)}
+
+
+def _new_lane_runner(lane: str) -> BackgroundRunner:
+    jobs = JobLane(lane, _BACKGROUND_PATIENCE_SECONDS if lane == Lane.BACKGROUND else _PATIENCE_SECONDS)
+    return BackgroundRunner(f"findings-{lane}", partial(_run_round, lane, jobs))
+
+
+def _run_round(lane: str, jobs: JobLane) -> None:
+    since_ms = unix_ms() - _ACTIVE_MS
+    with _retried_later():
+        # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
+        tenants = finding_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
+        if lane == _INCIDENTS:
+            unsettled = incident_records.unsettled_tenants()
+            for tenant in sorted({*tenants, *unsettled}):
+                jobs.run(tenant, partial(incidents.follow, tenant, tenant in tenants, tenant in unsettled))
+        else:
+            _run_checks(Lane(lane), jobs, tenants)
+        if jobs.end_round(_overdue_ms() / 1000) and lane != Lane.BACKGROUND:
+            finding_records.record_round(lane, unix_ms())
+
+
+def _run_checks(lane: Lane, jobs: JobLane, last_pushes_ms: dict[str, int]) -> None:
+    checks, has_run = [check for check in CHECKS if check.lane is lane], False
+    pauses = BackgroundReads(max_pause_seconds=settings.INGEST.tick_seconds / 2)
+    for tenant, last_push_ms in last_pushes_ms.items():
+        state = finding_records.read_state(tenant, checks)
+        for check in checks:
+            run = CheckRun(check, state, interval_ms(), last_push_ms, unix_ms())
+            if run.due() or run.obsolete():
+                jobs.run((tenant, check.name), partial(_run_check, tenant, run, pauses))
+                has_run = True
+                if check is SERVICES:
+                    state = finding_records.read_state(tenant, checks)
+        if lane is Lane.MINUTE and any(sent.has(OUTGOING_CALLS) for sent in state.services.values()):
+            jobs.run((tenant, "destinations"), partial(incidents.update_destinations, tenant))
+    if lane is Lane.TICK or (lane is Lane.MINUTE and has_run):
+        _start(_INCIDENTS)
+    if lane is Lane.MINUTE:
+        _start(Lane.BACKGROUND)
+
+
+def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:
+    """``pauses`` limits how long the whole round yields to users' queries."""
+    started = time.monotonic()
+    with _retried_later(tenant=tenant):
+        if run.check.lane is Lane.TICK:
+            changes = run.run(_sources(tenant), time.monotonic)
+        else:
+            with in_background(pauses.max_pause_seconds - pauses.paused_seconds) as reads:
+                changes = run.run(_sources(tenant), reads.monotonic)
+            pauses.paused_seconds += reads.paused_seconds
+        if changes:
+            finding_records.save(tenant, run.state, changes)
+        observe_check(run.check.name, time.monotonic() - started, filter(None, changes.values()))
+
+
+@contextmanager
+def _retried_later(**context: str) -> Iterator[None]:
+    try:
+        yield
+    except UnavailableError as error:
+        log.warning("attention_not_judged", **context, problem=str(error))
+
+
+@singleton
+def _get_hourly_series() -> HourlySeriesCache:
+    return HourlySeriesCache()
+
+
+def _sources(tenant: str) -> CheckSources:
+    limits = processes.get_limits(tenant)
+    return CheckSources(
+        tenant,
+        limits.release_label,
+        processes.get_querier(),
+        get_comparer(),
+        processes.get_history(),
+        processes.get_releases(),
+        CallKinds(limits.health_check_routes),
+        hours=_get_hourly_series(),
+        durations=get_duration_history(),
+        verdicts=get_verdicts(),
+        draw=partial(_drawn, tenant),
+        alert_charts=lambda: dict(_charts_of_alerts(tenant)),
+        last_pushes_ms=partial(_last_pushes_ms, tenant),
+        links=partial(destination_records.links, tenant),
+        loses_uploads=cache(partial(_loses_uploads, tenant)),
+        may_be_delayed=partial(_may_be_delayed, tenant),
+    )
+
+
+def _last_pushes_ms(tenant: str) -> dict[str, int]:
+    return dict(sorted((row.document["service_name"], row.document["at_ms"]) for row in get_inbox().rows(tenant)))
+
+
+def _may_be_delayed(tenant: str, service: str) -> bool:
+    return _last_pushes_ms(tenant).get(service, 0) > unix_ms() - _PUSH_INTERVAL_MS
+
+
+def _loses_uploads(tenant: str) -> bool:
+    """An overloaded server fails some pushes while its health is good, so the inbox counts too."""
+    since_ms = unix_ms() - _PUSH_INTERVAL_MS
+    for row in get_inbox().rows(tenant):
+        push = row.document
+        is_lost = push["verdict"] == PushStatus.FAILED or push["reason"] == Reason.RATE_LIMITED
+        if is_lost and push["at_ms"] > since_ms and push["profile"] != METRICS_PUSH:
+            return True
+    return not _stores_all_pushes(time.monotonic() // settings.INGEST.tick_seconds)
+
+
+@lru_cache(maxsize=1)
+def _stores_all_pushes(_tick: float) -> bool:
+    """The checks of all tenants share one probe per tick."""
+    return check_once().pushes is Coverage.ALL
+
+
+def interval_ms() -> int:
+    """Return the usual time between two analyses of a tenant."""
+    return max(1, round(_TICKS_PER_ANALYSIS * settings.INGEST.tick_seconds * 1000))
+
+
+def _overdue_ms() -> int:
+    return _OVERDUE_INTERVALS * interval_ms()
+
+
+def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
+    """For each rule with a single firing alert, yield the alert's subject and a sparkline of the rule's expression."""
+    single = []
+    for group in group_alerts(groups_of((tenant,))):
+        firing = [one.alert for one in group.alerts if one.alert.state is AlertState.FIRING]
+        single += [(group.rule, firing[0])] if len(firing) == 1 else []
+    for rule, alert in single[:_MAX_DRAWN]:
+        if (vector := _series(tenant, rule.expr)) is None:
+            continue
+        name, unit = charted_quantity(rule)
+        for row, labels in enumerate(vector.labels):
+            if {pair for pair in labels if pair[0] != METRIC_NAME_LABEL} <= set(alert.labels):
+                yield alert_subject(alert), Sparkline(f"{name}, {_CHART_TEXT}", _values(vector, row), unit)
+
+
+def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:
+    vector = _series(tenant, expr)
+    if vector is None or not vector.labels:
+        return None
+    return Sparkline(f"{label}, {_CHART_TEXT}", _values(vector, 0), "share")
+
+
+def _series(tenant: str, expr: str) -> Vector | None:
+    """Evaluate an expression for a sparkline. Return None on errors or a non-vector result, since charts
+    are optional.
+    """
+    until_ms = unix_ms() // _STEP_MS * _STEP_MS
+    try:
+        found = evaluated(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
+    except (QueryError, RetryLaterError):
+        return None
+    return found if isinstance(found, Vector) else None
+
+
+def _values(vector: Vector, row: int) -> Values:
+    pairs = zip(vector.values[row].tolist(), vector.present[row].tolist(), strict=True)
+    return tuple(value if is_there and value == value else None for value, is_there in pairs)

@@ -1,0 +1,58 @@
+"""Sends the weekly report to the webhook."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+import structlog
+from django.conf import settings
+
+from ingest.adapters.alerting.finding_records import stored_since
+from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.application import receivers
+from ingest.application.reports import get_report, get_style
+from ingest.insights.reports.report import Report
+from ingest.insights.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
+from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.time_units import MS_PER_WEEK
+
+log = structlog.get_logger(__name__)
+
+#: A report starts no new comparison after this long, which is well within its claim.
+_WEEKLY_SECONDS = 600.0
+_SUBJECT: Final = "the weekly report"
+
+
+def send_weekly(now_ms: int) -> None:
+    """Send each tenant's report for last week, unless it was already sent. Errors are logged, and the next
+    run retries.
+    """
+    for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
+        _send_reports(endpoint, now_ms)
+
+
+def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
+    def send(report: Report) -> bool:
+        style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
+        subject, message = NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
+        result = receivers.get_sender().announce(endpoint, subject, message, message["url"])
+        if not result.problem:
+            log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
+        return not result.problem or result.is_rejection
+
+    weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
+    try:
+        tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - MS_PER_WEEK)
+    except UnavailableError as error:
+        log.warning("report_not_sent", problem=str(error))
+        return
+    began = time.monotonic()
+    for tenant in tenants:
+        try:
+            # Pass the current time, so that time spent on earlier tenants does not shorten the claim.
+            weekly.send_if_due(tenant, now_ms + round(1000 * (time.monotonic() - began)))
+        except (QueryRejectedError, UnavailableError) as error:
+            log.warning("report_not_sent", tenant=tenant, problem=str(error))

@@ -1,0 +1,98 @@
+"""Runs retention. A Redis lock allows one run at a time across all workers."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import asdict
+
+import redis
+import structlog
+from django.conf import settings
+
+from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.overdue_data import save_overdue
+from ingest.adapters.redis.keys import RETENTION_KEY
+from ingest.adapters.write_path.metrics import count_retention
+from ingest.maintenance.retention.service import (
+    ClockSkewError,
+    RetentionDatabaseError,
+    RetentionResult,
+)
+from ingest.time_units import NS_PER_HOUR
+from ingest.wiring import processes
+from ingest.wiring.retention import get_metric_retention, get_retention, get_rollup_retention
+
+log = structlog.get_logger(__name__)
+
+#: Time limit of one retention run over profile blocks.
+ROUND_SECONDS = 20.0
+#: Time limit for roll-ups and for metric blocks, of which there are only a few per day.
+ROLLUP_SECONDS = 5.0
+#: TTL of the lock, in case the lock's process is killed. A run that takes longer, for example because the bucket hangs,
+#: may overlap with another run. Such an overlap is harmless.
+LOCK_SECONDS = 30.0
+#: How long a block may wait for its compaction, once that is due, before the health status reports its expired data.
+COMPACTION_SECONDS = 1800.0
+
+
+def retain() -> RetentionResult | None:
+    """Run retention and return the result. Return None if another run is active or an error occurs. Errors
+    are logged.
+    """
+    lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
+    try:
+        if not lock.acquire():
+            return None
+    except redis.RedisError as error:
+        log.warning("retention_not_run", problem=f"Redis cannot be reached: {error}")
+        return None
+    try:
+        return _round()
+    finally:
+        try:
+            lock.release()
+        except redis.RedisError:  # the lock has already expired, or Redis is down and the lock will expire
+            log.warning("retention_lock_not_released")
+
+
+def _round() -> RetentionResult | None:
+    try:
+        done = get_retention().round(round(ROUND_SECONDS * 1e9))
+        rollups = get_rollup_retention().round(round(ROLLUP_SECONDS * 1e9))
+        metrics = get_metric_retention().round(round(ROLLUP_SECONDS * 1e9))
+        _report([*done.problems, *rollups.problems, *metrics.problems, *_awaiting_rules()])
+    except (RetentionDatabaseError, ClockSkewError) as error:
+        log.error("retention_not_run", problem=str(error))
+        if isinstance(error, ClockSkewError):  # the database has a health check of its own
+            _report([f"Retention is paused: {error}"])
+        return None
+    count_retention(done, time.time())
+    if done != RetentionResult():
+        log.info("retention_round", **asdict(done))
+    if rollups != RetentionResult():
+        log.info("rollup_retention_round", **asdict(rollups))
+    if metrics != RetentionResult():
+        log.info("metric_retention_round", **asdict(metrics))
+    return done
+
+
+def _awaiting_rules() -> list[str]:
+    """Describe the blocks with expired data that compaction should have processed by now."""
+    config, profiles = settings.INGEST, OrmRetention()
+    ended_ns = created_ns = now_ns = profiles.now_ns()
+    if config.compaction_enabled:
+        created_ns -= round((config.upload_seconds + config.compaction_interval_seconds + COMPACTION_SECONDS) * 1e9)
+        ended_ns = created_ns - NS_PER_HOUR
+    times_ns = now_ns, ended_ns, created_ns
+    return [*profiles.awaiting_rules(*times_ns), *OrmMetricRetention().awaiting_rules(*times_ns)]
+
+
+def _report(problems: list[str]) -> None:
+    """Pass the problems to the health status. They outlast a few missed runs."""
+    config = settings.INGEST
+    ttl_seconds = 3 * (config.retention_interval_seconds + config.tick_seconds + LOCK_SECONDS)
+    try:
+        save_overdue(processes.get_redis(), problems, ttl_seconds)
+    except redis.RedisError as error:
+        log.warning("retention_not_reported", problem=str(error))
