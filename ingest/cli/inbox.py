@@ -55,11 +55,15 @@ def limits(context: Context) -> None:
         print_json(result)
         return
     rows = [
-        [one["name"], one["shown"].partition("\n")[0], used(one), "default" if one["own"] is None else "tenant"]
-        for one in result["limits"]
+        [row["name"], row["shown"].partition("\n")[0], used(row), "default" if row["own"] is None else "tenant"]
+        for row in result["limits"]
     ]
     click.echo(f"tenant {printable(result['tenant'])}")
     click.echo(table(["limit", "in force", "used", "from"], rows, right=(1, 2)))
+    # Servers up to 0.13.0 do not list services.
+    if services := result.get("largest_services"):
+        sizes = [[usage["service_name"], amount(usage["series"], "count"), usage["label"] or "-"] for usage in services]
+        click.echo("\n" + table(["service", "active series", "label with the most values"], sizes, right=(1,)))
 
 
 def used(row: dict[str, Any]) -> str:

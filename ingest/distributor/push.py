@@ -387,9 +387,13 @@ class Distributor:
         """
         assert self._series is not None
         items, job.new_items = job.new_items, []
-        rejections = self._series.admit(
-            job.tenant, [series_key for item in items for series_key in item.series], job.known[0].limits
-        )
+        labelled = [
+            GroupSeries(series.key, series.members, group.labels)
+            for item in items
+            if item.prepared is not None
+            for series, group in zip(item.series, item.prepared.groups, strict=True)
+        ]
+        rejections = self._series.admit(job.tenant, labelled, job.known[0].limits)
         first = 0
         for item in items:
             count = len(item.series)

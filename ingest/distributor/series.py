@@ -5,6 +5,11 @@ windows. After a push, a series stays active for the rest of the current window 
 distributor caches the series that it has registered in the current window, so it contacts the :class:`SeriesRegistry`
 only once per series and window.
 
+A series that the limit has no room for may use a *reserve* of the same size, so that one service cannot starve the
+others. It is admitted if its service then has no more series than the reserve has free slots. The largest services are
+therefore rejected first, and none can exhaust the reserve. The reserve never changes what the limit itself admits, and
+a tenant has at most twice its limit.
+
 The count is exact with two exceptions, both in the sender's favour: everything is accepted while the registry is
 unavailable, and two series with the same 64-bit hash count as one.
 
@@ -23,9 +28,10 @@ from typing import Protocol
 
 import xxhash
 
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, go_quote, label_value
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.stacks.columns import SampleType
+from ingest.profiles.stacks.columns import Labels, SampleType
 
 #: Length of a window; the same as Pyroscope's timeout for idle series.
 WINDOW_SECONDS = 600
@@ -34,6 +40,16 @@ WINDOW_SECONDS = 600
 MAX_CACHED = 250_000
 #: After a failure the registry is not contacted for this long.
 UNAVAILABLE_SECONDS = 1.0
+#: At least this many services of a tenant are counted separately. Further ones count as one, so that ids in service
+#: names neither fill the registry nor get a share each.
+MAX_SERVICES = 1000
+OTHER_SERVICES = "(other services)"
+#: All series of metrics count as one service.
+METRICS = "(metrics)"
+MAX_LISTED_SERVICES = 5
+#: Rejections reuse a tenant's list of largest services for this long.
+USAGE_TTL_SECONDS = 5.0
+_MAX_SERVICE_CHARS = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +58,24 @@ class GroupSeries:
 
     key: int  #: hash of the whole group
     members: tuple[int, ...]  #: hash of each series, a signed 64-bit number
+    #: The labels of a profile's group. They are set only for a registration, so that known series cost nothing.
+    labels: Labels = ()
+
+    @property
+    def service(self) -> str:
+        """The service whose share the series count towards. Never empty."""
+        if not self.labels:
+            return METRICS
+        return label_value(self.labels, LABEL_SERVICE_NAME)[:_MAX_SERVICE_CHARS] or OTHER_SERVICES
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceUsage:
+    """A service's part of its tenant's active series."""
+
+    service_name: str
+    series: int
+    label: str | None  #: the label with the most values; None for a small service, or if no label has two values
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,8 +94,12 @@ class SeriesRegistry(Protocol):
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
         """Count the series of these groups as active. Return None if the registry is unavailable.
 
-        A group whose new series would exceed the limit is rejected as a whole.
+        A group whose new series fit neither the limit nor the reserve is rejected as a whole.
         """
+        ...
+
+    def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
+        """Return up to :data:`MAX_LISTED_SERVICES`, largest first. Return None if the registry is unavailable."""
         ...
 
 
@@ -92,6 +130,7 @@ class SeriesLimiter:
         self._lock = threading.Lock()
         self._known: dict[str, set[int]] = {}
         self._cached_count = 0
+        self._usages: dict[str, tuple[float, list[ServiceUsage]]] = {}  #: by tenant, with their expiry time
         self._generation = 1
         self._window = 0
         self._window_ends_seconds = -math.inf
@@ -136,7 +175,19 @@ class SeriesLimiter:
         self._cache(
             tenant, [groups[index].key for index in missing if index not in rejected], now_seconds, registration
         )
-        return dict.fromkeys(rejected, _too_many(registration.active, limit))
+        if not rejected:
+            return {}
+        usages = self._largest_services(tenant, limit, now_seconds)
+        services = {index: groups[index].service for index in rejected}
+        rejections = {name: _too_many(registration.active, limit, name, usages) for name in set(services.values())}
+        return {index: rejections[name] for index, name in services.items()}
+
+    def _largest_services(self, tenant: str, limit: int, now_seconds: float) -> list[ServiceUsage]:
+        expiry_seconds, usages = self._usages.get(tenant, (-math.inf, []))
+        if now_seconds >= expiry_seconds:
+            usages = self._registry.largest_services(tenant, limit) or []
+            self._usages[tenant] = now_seconds + USAGE_TTL_SECONDS, usages
+        return usages
 
     def _known_of(self, tenant: str, now_seconds: float) -> set[int]:
         with self._lock:
@@ -159,17 +210,31 @@ class SeriesLimiter:
 
     def _forget(self) -> None:
         self._known = {}
+        self._usages = {}
         self._cached_count = 0
         self._generation += 1
 
 
-def _too_many(active: int, limit: int) -> Rejection:
-    message = (
-        f"Series limit reached: {active} of {limit} active (max_global_series_per_tenant). New series are "
-        "rejected; existing ones are still accepted. Drop labels with many values or raise the limit. A "
-        f"series stops counting after {2 * WINDOW_SECONDS // 60} idle minutes."
-    )
-    return Rejection(Reason.SERIES_LIMIT, message)
+def _too_many(active: int, limit: int, service: str, usages: Sequence[ServiceUsage]) -> Rejection:
+    """Return the rejection of a series of ``service``. It describes the largest service, and also this one."""
+    described = [*usages[:1], *(usage for usage in usages[1:] if usage.service_name == service)]
+    sentences = [
+        f"Series limit reached: {active} of {limit} active (max_global_series_per_tenant).",
+        *map(_describe, described),
+        "New series of the largest services are rejected; existing ones are still accepted.",
+        "Drop labels with many values or raise the limit.",
+        f"A series stops counting after {2 * WINDOW_SECONDS // 60} idle minutes.",
+    ]
+    return Rejection(Reason.SERIES_LIMIT, " ".join(sentences))
+
+
+def _describe(usage: ServiceUsage) -> str:
+    if usage.service_name == METRICS:
+        return f"Metrics have {usage.series}."
+    if usage.service_name == OTHER_SERVICES:
+        return f"Services beyond the first {MAX_SERVICES} have {usage.series}; check {LABEL_SERVICE_NAME} for ids."
+    label = f"; its label with the most values is {usage.label}" if usage.label else ""
+    return f"The service {go_quote(usage.service_name)} has {usage.series}{label}."
 
 
 @lru_cache(maxsize=4096)

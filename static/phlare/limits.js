@@ -9,10 +9,13 @@ const LABELS_PERIOD_SECONDS = 300; // counting values reads all sample labels of
 const HOUR_MS = 3_600_000;
 const HOURS = 25;
 const MIN_MS = 60_000; // minimum duration assumed for an hour that has just begun
+const SERIES = 'max_global_series_per_tenant';
+const LISTED_SHARE = 0.5; // of the series limit, from which the largest services are listed
 const RATE = 'ingestion_rate_bytes_per_second';
 
 function show([limits, hours]) {
   showLimits(withRate(limits, hours), Object.groupBy(hours.counts, (one) => one.limit));
+  showServices(limits);
   showHours(hours);
 }
 
@@ -49,6 +52,12 @@ function showLimits({ tenant, limits: all }, rejections) {
   ]);
   const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant)); // only for users who may change limits
   refill($('limits'), ...Object.entries(Object.groupBy(limits, (row) => row.group)).map(([group, rows]) => panel(group, rows, form)));
+}
+
+function showServices({ limits, largest_services: services = [] }) {
+  $('largest').hidden = !services.length || !limits.some((row) => row.name === SERIES && shareOf(row) >= LISTED_SHARE);
+  $('largest-services').tBodies[0].replaceChildren(...services.map((row) => element('tr', {},
+    headCell(row.service_name), cell(row.label ? element('code', {}, row.label) : '—'), numberCell(row.series.toLocaleString('en')))));
 }
 
 function panel(group, rows, form) {

@@ -84,3 +84,20 @@ def test_the_limits_page_names_a_label_with_many_values_and_its_sender(page: Pag
     expect(page.locator("#cardinalities tbody tr > *")).to_have_text(
         ["<b>id", "shop", "pyroscope-go 1.2.3", "at least 88,000"]
     )
+
+
+def test_near_the_series_limit_the_limits_page_names_the_largest_services(page: Page) -> None:
+    document = page.request.get("/api/v1/limits").json()
+    (limit,) = [row for row in document["limits"] if row["name"] == "max_global_series_per_tenant"]
+    document["largest_services"] = [
+        {"service_name": "<b>mailer", "series": 99_000, "label": "request_id"},
+        {"service_name": "checkout", "series": 1_500, "label": None},
+    ]
+    for used, is_listed in ((1_000, False), (100_500, True)):
+        limit["used"] = used
+        answer_with(page, "**/api/v1/limits", 200, json.dumps(document))
+        page.goto("/limits")
+        expect(page.locator("#largest-services tbody tr > *")).to_have_text(
+            ["<b>mailer", "request_id", "99,000", "checkout", "—", "1,500"]
+        )
+        expect(page.locator("#largest")).to_be_visible(visible=is_listed)

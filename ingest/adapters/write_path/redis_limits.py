@@ -2,17 +2,15 @@
 
 The state consists of a token bucket, the active series, and the elected Prometheus HA replicas. Every change is one
 atomic script that uses the server's clock. Keys expire once they are no longer relevant.
-
-A tenant's series are stored as 64-bit numbers in Redis sets. Each time window has its own *generation* of sets. Each
-set should have at most a few hundred members, so that Redis uses its compact encoding of 8 bytes per member; a large
-set takes seven times as much. The number of sets in a generation is derived from the series limit when the
-generation starts, up to 4 096.
 """
 
 from __future__ import annotations
 
+import collections
 import itertools
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import redis
@@ -20,9 +18,18 @@ import structlog
 from prometheus_client import Counter
 
 from ingest.adapters.redis.keys import rate_key, replica_key, series_key
+from ingest.adapters.write_path import series_scripts
 from ingest.distributor.ha_tracker import FAILOVER_SECONDS, Replica
 from ingest.distributor.rates import Lease
-from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
+from ingest.distributor.series import (
+    MAX_LISTED_SERVICES,
+    MAX_SERVICES,
+    OTHER_SERVICES,
+    WINDOW_SECONDS,
+    GroupSeries,
+    Registration,
+    ServiceUsage,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -32,6 +39,11 @@ _UNCHECKED = Counter(
 
 #: Maximum members per script call. The script blocks Redis for about a microsecond per member.
 MAX_MEMBERS_A_RUN = 2000
+#: A service's label values are counted once it has this share of the series limit, which bounds their memory. A label
+#: is named from twice that share, when at least half of the service's series have been counted.
+_LARGE_SHARE = 0.05
+#: Maximum number of labels per service whose values are counted, at up to 12 KiB each.
+_MAX_COUNTED_LABELS = 32
 
 # KEYS: the bucket. ARGV: rate, burst, needed, wanted. Returns the granted and the remaining bytes.
 _LEND = """
@@ -49,56 +61,6 @@ local granted = math.floor(math.min(level, want))
 redis.call('HSET', KEYS[1], 'level', string.format('%.3f', level - granted), 'at', string.format('%.0f', now))
 redis.call('PEXPIRE', KEYS[1], math.ceil(burst / rate * 1000) + 60000)
 return {granted, math.floor(level - granted)}
-"""
-
-# KEYS: the state. ARGV: window length in ms, limit, then for each group its member count and its members. Returns the
-# number of active series, the window, its remaining ms, and the indexes of the rejected groups.
-_REGISTER = """
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local length, limit = tonumber(ARGV[1]), tonumber(ARGV[2])
-local window = math.floor(now / length)
-local kept = redis.call('HMGET', KEYS[1], 'window', 'sets', 'sets_before', 'count', 'before', 'fresh')
-for i = 1, 6 do kept[i] = tonumber(kept[i] or 0) end
-local sets, sets_before, count, before, fresh = kept[2], kept[3], kept[4], kept[5], kept[6]
-if kept[1] ~= window then
-  if kept[1] == window - 1 then sets_before, before = sets, count else sets_before, before = 0, 0 end
-  sets, count, fresh = 1, 0, 0
-  while sets * 256 < limit and sets < 4096 do sets = sets * 2 end
-end
-local function name(generation, of, member)
-  return KEYS[1] .. ':' .. string.format('%.0f', generation) .. ':' .. (tonumber(string.sub(member, -4)) % of)
-end
-local refused = {}
-local at, group = 3, 0
-while at <= #ARGV do
-  local members = tonumber(ARGV[at])
-  local fresh_ones, added = 0, {}
-  for i = at + 1, at + members do
-    local member = ARGV[i]
-    if redis.call('SISMEMBER', name(window, sets, member), member) == 0 then
-      added[#added + 1] = member
-      if sets_before == 0 or redis.call('SISMEMBER', name(window - 1, sets_before, member), member) == 0 then
-        fresh_ones = fresh_ones + 1
-      end
-    end
-  end
-  if fresh_ones > 0 and before + fresh + fresh_ones > limit then
-    refused[#refused + 1] = group
-  else
-    for _, member in ipairs(added) do
-      local key = name(window, sets, member)
-      redis.call('SADD', key, member)
-      redis.call('PEXPIRE', key, 3 * length)
-    end
-    count, fresh = count + #added, fresh + fresh_ones
-  end
-  at, group = at + members + 1, group + 1
-end
-redis.call('HSET', KEYS[1], 'window', string.format('%.0f', window), 'sets', sets, 'sets_before', sets_before,
-           'count', count, 'before', before, 'fresh', fresh)
-redis.call('PEXPIRE', KEYS[1], 3 * length)
-return {before + fresh, string.format('%.0f', window), (window + 1) * length - now, refused}
 """
 
 # KEYS: the key prefix. ARGV: failover timeout in ms, then the cluster and name of each replica. Returns the indexes of
@@ -131,8 +93,11 @@ class RedisLimits:
         failover_seconds: float = FAILOVER_SECONDS,
     ) -> None:
         """Wrap a Redis client. ``client`` should have short timeouts, because pushes wait for its responses."""
+        self._client = client
         self._lend = client.register_script(_LEND)
-        self._register = client.register_script(_REGISTER)
+        self._register = client.register_script(series_scripts.REGISTER)
+        self._count_values = client.register_script(series_scripts.COUNT_VALUES)
+        self._widest_label = client.register_script(series_scripts.WIDEST_LABEL)
         self._elect = client.register_script(_ELECT)
         self._window_ms = round(window_seconds * 1000)
         self._failover_ms = round(failover_seconds * 1000)
@@ -153,23 +118,64 @@ class RedisLimits:
         return Lease(int(granted), int(level))
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
-        """Register series as active, one group at a time. A group that would exceed ``limit`` is rejected.
-
-        Returns None if Redis is unavailable.
-        """
+        """Register series as active, one group at a time. Return None if Redis is unavailable."""
         rejected: list[int] = []
-        active = window = left_ms = 0
         try:
             for first, run in _runs(groups) or [(0, [])]:
-                arguments: list[Any] = [self._window_ms, limit]
-                for group in run:
-                    arguments += [len(group.members), *group.members]
-                active, window, left_ms, of_run = self._register(keys=[series_key(tenant)], args=arguments)
-                rejected += [first + int(index) for index in of_run]
+                registration = self._register_run(tenant, run, limit)
+                rejected += [first + index for index in registration.refused]
         except redis.RedisError as error:
             _count_unchecked("series", error)
             return None
+        return replace(registration, refused=tuple(rejected))
+
+    def _register_run(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration:
+        services = [_encode(group.service) for group in groups]
+        arguments: list[Any] = [self._window_ms, limit, MAX_SERVICES, OTHER_SERVICES]
+        for service, group in zip(services, groups, strict=True):
+            arguments += [service, len(group.members), *group.members]
+        active, window, left_ms, rejected, sizes = self._register(keys=[series_key(tenant)], args=arguments)
+        labels_of_large: dict[bytes, set[tuple[str, str]]] = {
+            service: set() for service, size in sizes if size >= _LARGE_SHARE * limit
+        }
+        for index in set(range(len(groups))).difference(rejected):
+            if services[index] in labels_of_large:
+                labels_of_large[services[index]].update(groups[index].labels)
+        for service, labels in labels_of_large.items():
+            self._count_label_values(_labels_key(tenant, int(window), service), sorted(labels))
         return Registration(tuple(rejected), int(active), int(window), int(left_ms) / 1000)
+
+    def _count_label_values(self, key: bytes, labels: Sequence[tuple[str, str]]) -> None:
+        # A failure must not undo the registration, or the push would be accepted without a limit.
+        with suppress(redis.RedisError):
+            for first in range(0, len(labels), MAX_MEMBERS_A_RUN):
+                texts = map(_encode, itertools.chain.from_iterable(labels[first : first + MAX_MEMBERS_A_RUN]))
+                self._count_values(keys=[key], args=[2 * self._window_ms, _MAX_COUNTED_LABELS, *texts])
+
+    def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
+        """Return the services with the most active series, largest first, or None if Redis is unavailable."""
+        try:
+            window = self._register_run(tenant, (), limit).window
+            usages = []
+            for service, size in self._service_sizes(tenant, window).most_common(MAX_LISTED_SERVICES):
+                keys = [_labels_key(tenant, number, service) for number in (window, window - 1)]
+                label = self._widest_label(keys=keys) if size >= 2 * _LARGE_SHARE * limit else None
+                usages.append(ServiceUsage(service.decode(), size, label and label.decode()))
+        except redis.RedisError as error:
+            log.debug("limit_not_asked", limit="series", error=str(error))
+            return None
+        return usages
+
+    def _service_sizes(self, tenant: str, window: int) -> collections.Counter[bytes]:
+        """Return the active series of each service, as the script's function ``active`` computes them."""
+        pipeline = self._client.pipeline(transaction=False)
+        for name in (f"services:{window}", f"services:{window - 1}", f"fresh:{window}"):
+            pipeline.hgetall(f"{series_key(tenant)}:{name}")
+        count, before, fresh = (
+            collections.Counter({service: int(size) for service, size in sizes.items() if service})
+            for sizes in pipeline.execute()
+        )
+        return count | (before + fresh)
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
         """Return the elected replica of each Prometheus HA cluster; only that replica's samples are accepted.
@@ -196,11 +202,18 @@ class RedisLimits:
     def active_series(self, tenant: str, limit: int) -> int | None:
         """Return the number of active series, or None if Redis is unavailable."""
         try:
-            active, *_ = self._register(keys=[series_key(tenant)], args=[self._window_ms, limit])
+            return self._register_run(tenant, (), limit).active
         except redis.RedisError as error:
             log.debug("limit_not_asked", limit="series", error=str(error))
             return None
-        return int(active)
+
+
+def _labels_key(tenant: str, window: int, service: bytes) -> bytes:
+    return f"{series_key(tenant)}:labels:{window}:".encode() + service
+
+
+def _encode(text: str) -> bytes:
+    return text.encode("utf-8", "replace")
 
 
 def _runs(groups: Sequence[GroupSeries]) -> list[tuple[int, list[GroupSeries]]]:

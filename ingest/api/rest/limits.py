@@ -44,7 +44,15 @@ class LimitsView(ApiView):
         tenant = self.tenant()
         in_force, own = processes.get_limits(tenant), processes.get_tenant_settings().overrides().get(tenant, {})
         rows = limit_rows(settings.LIMITS, own, in_force, used_now(tenant, in_force))
-        return json_response({"tenant": tenant, "limits": [asdict(row) for row in rows]})
+        series_limit = in_force.max_global_series_per_tenant
+        services = processes.get_shared_limits().largest_services(tenant, series_limit) if series_limit else None
+        return json_response(
+            {
+                "tenant": tenant,
+                "limits": [asdict(row) for row in rows],
+                "largest_services": [asdict(usage) for usage in services or ()],
+            }
+        )
 
 
 class LabelCardinalitiesView(ApiView):

@@ -557,11 +557,24 @@ class LimitResponse(serializers.Serializer):
     used = serializers.FloatField(allow_null=True, help_text="Current usage; null if it is not counted or unknown.")
 
 
+class ServiceUsageResponse(serializers.Serializer):
+    """A service's part of the tenant's active series."""
+
+    service_name = serializers.CharField(help_text="A service, `(metrics)` or `(other services)`.")
+    series = serializers.IntegerField()
+    label = serializers.CharField(
+        allow_null=True, help_text="The label with the most values, if the service has a tenth of the limit."
+    )
+
+
 class LimitsResponse(serializers.Serializer):
     """The limits of a tenant."""
 
     tenant = serializers.CharField()
     limits = LimitResponse(many=True)
+    largest_services = ServiceUsageResponse(
+        many=True, help_text="The five services with the most active series. Empty if series are not counted."
+    )
 
 
 class LabelCardinalityResponse(serializers.Serializer):

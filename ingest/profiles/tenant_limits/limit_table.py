@@ -168,8 +168,8 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         "max_global_series_per_tenant",
         _LABELS,
         "Maximum number of active series. A series is active if it received a profile in the last 10 to 20 "
-        "minutes. Each sample type counts as a separate series. Above the limit, new series are rejected. 0 "
-        "disables the limit.",
+        "minutes. Each sample type counts as a separate series. Above the limit, new series of the largest "
+        "services are rejected, and the total can reach twice the limit. 0 disables the limit.",
     ),
     LimitInfo(
         "max_label_names_per_series",

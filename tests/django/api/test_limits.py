@@ -10,6 +10,7 @@ from django.test import Client
 
 from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
+from ingest.distributor.series import ServiceUsage
 from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits
 from ring.core.shard_sizes import SizeChange
 from tests.support.singletons import override
@@ -47,6 +48,9 @@ class SharedLimits:
 
     def active_series(self, tenant: str, limit: int) -> int | None:
         return self.active
+
+    def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
+        return None if self.active is None else [ServiceUsage("mailer", 1200, "request_id")]
 
 
 @pytest.fixture
@@ -95,6 +99,12 @@ def test_the_burst_and_series_limits_are_listed_with_their_usage(site: Client) -
 def test_without_redis_the_limits_are_listed_without_usage(site: Client, shared: SharedLimits) -> None:
     shared.level = shared.active = None
     assert all(row["used"] is None for row in rows(site).values())
+    assert site.get("/api/v1/limits").json()["largest_services"] == []
+
+
+def test_the_largest_services_are_listed_with_their_widest_label(site: Client) -> None:
+    listed = site.get("/api/v1/limits").json()["largest_services"]
+    assert listed == [{"service_name": "mailer", "series": 1200, "label": "request_id"}]
 
 
 def test_tenant_limits_returns_the_three_pyroscope_limits(site: Client) -> None:

@@ -29,7 +29,7 @@ def rejected(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tupl
 
 
 @pytest.mark.quick
-def test_groups_are_accepted_and_rejected_as_by_a_set_model(client: redis.Redis) -> None:
+def test_a_single_service_is_limited_as_by_a_set_model(client: redis.Redis) -> None:
     drawn = random.Random(1)
     shared = RedisLimits(client, LONG_SECONDS)
     known: set[int] = set()

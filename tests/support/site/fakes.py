@@ -15,6 +15,7 @@ from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.proto import profile_pb2
+from ingest.distributor.series import ServiceUsage
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.documents import decode_document, encode_document
 from ingest.inbox.types import Cause, HourCount, LatestPush
@@ -189,6 +190,9 @@ class UnusedLimits:
 
     def active_series(self, tenant: str, most: int) -> int:
         return 0
+
+    def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage]:
+        return []
 
 
 @dataclass

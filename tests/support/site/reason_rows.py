@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from django.contrib.auth.models import User
 
 from ingest.adapters.write_path.redis_memory import PUSHES_BELOW, RedisMemory
+from ingest.distributor.series import GroupSeries
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.profiles.reasons import Reason
@@ -83,7 +84,7 @@ def used_up(scene: Scene) -> Responses:
 
 def series_limit_reached(scene: Scene) -> Responses:
     scene.set_limits(max_global_series_per_tenant=1)
-    scene.registry.last_window[(TENANT, 1)] = int(scene.clock.seconds // 600)
+    scene.registry.register(TENANT, [GroupSeries(1, (1,))], 1)
     return scene.push(NAMED, GOOD)
 
 

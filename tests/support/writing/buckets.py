@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ingest.distributor.rates import Lease
-from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
+from ingest.distributor.series import MAX_LISTED_SERVICES, WINDOW_SECONDS, GroupSeries, Registration, ServiceUsage
 
 
 @dataclass
@@ -50,22 +51,53 @@ class MemoryRegistry:
     is_down: bool = False
     calls: list[int] = field(default_factory=list)  #: the number of groups in each request
     last_window: dict[tuple[str, int], int] = field(default_factory=dict)
+    last_window_in_reserve: dict[tuple[str, int], int] = field(default_factory=dict)
+    groups: dict[int, GroupSeries] = field(default_factory=dict)  #: a group of each series
 
     def active(self, tenant: str) -> int:
-        window = int(self.clock.seconds // WINDOW_SECONDS)
-        return sum(one == tenant and last >= window - 1 for (one, _), last in self.last_window.items())
+        return len(self._all_series(tenant))
+
+    def sizes(self, tenant: str) -> Counter[str]:
+        """Return the number of active series by service."""
+        return Counter(self.groups[member].service for member in self._all_series(tenant))
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
         if self.is_down:
             return None
         self.calls.append(len(groups))
-        window = int(self.clock.seconds // WINDOW_SECONDS)
-        rejected = []
-        for index, group in enumerate(groups):
-            new = [one for one in group.members if self.last_window.get((tenant, one), -9) < window - 1]
-            if new and self.active(tenant) + len(new) > limit:
-                rejected.append(index)
-            else:
-                self.last_window.update({(tenant, one): window for one in group.members})
-        left_seconds = (window + 1) * WINDOW_SECONDS - self.clock.seconds
-        return Registration(tuple(rejected), self.active(tenant), window, left_seconds)
+        rejected = [index for index, group in enumerate(groups) if not self._admit(tenant, group, limit)]
+        left_seconds = (self._window + 1) * WINDOW_SECONDS - self.clock.seconds
+        return Registration(tuple(rejected), self.active(tenant), self._window, left_seconds)
+
+    def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
+        usages = []
+        for service, size in self.sizes(tenant).most_common(MAX_LISTED_SERVICES):
+            groups = [self.groups[member] for member in self._all_series(tenant)]
+            labels = {label for group in groups if group.service == service for label in group.labels}
+            widest = [name for name, values in Counter(name for name, _ in labels).most_common(1) if values > 1]
+            usages.append(ServiceUsage(service, size, widest[0] if widest else None))
+        return usages
+
+    def _admit(self, tenant: str, group: GroupSeries, limit: int) -> bool:
+        members = set(group.members)
+        main, reserve = self._series(tenant, self.last_window), self._series(tenant, self.last_window_in_reserve)
+        size_after = self.sizes(tenant)[group.service] + len(members - main - reserve)
+        if members <= main or len(main | members) <= limit:
+            pool = self.last_window
+        elif members <= reserve or size_after <= limit - len(reserve | members):
+            pool = self.last_window_in_reserve
+        else:
+            return False
+        pool.update({(tenant, member): self._window for member in members})
+        self.groups.update(dict.fromkeys(members, group))
+        return True
+
+    @property
+    def _window(self) -> int:
+        return int(self.clock.seconds // WINDOW_SECONDS)
+
+    def _series(self, tenant: str, pool: dict[tuple[str, int], int]) -> set[int]:
+        return {member for (owner, member), last in pool.items() if owner == tenant and last >= self._window - 1}
+
+    def _all_series(self, tenant: str) -> set[int]:
+        return self._series(tenant, self.last_window) | self._series(tenant, self.last_window_in_reserve)

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.distributor import series as module
-from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
+from ingest.distributor.series import UNAVAILABLE_SECONDS, USAGE_TTL_SECONDS, WINDOW_SECONDS, SeriesLimiter
 from ingest.distributor.types import ItemResult, Outcome, RawSeries
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
@@ -65,6 +65,22 @@ def test_the_rejection_names_the_limit_the_number_and_the_series(tenant: Tenant)
     assert item.reason is Reason.SERIES_LIMIT
     for words in ("3 of 3 active", "max_global_series_per_tenant", 'number="7"', "20 idle minutes"):
         assert words in item.message
+
+
+def of_service(service: str, **labels: str) -> RawSeries:
+    profile = Profile([Sample((("f", "a", 1),), (1,))], time_ns=NOW_NS).encode()
+    return RawSeries((("__name__", "cpu"), ("service_name", service), *labels.items()), (profile,))
+
+
+def test_at_the_limit_a_small_service_is_accepted_and_the_rejection_names_the_largest(tenant: Tenant) -> None:
+    *_, rejected = tenant.push(*(of_service("mailer", pod="a", request_id=str(number)) for number in range(4)))
+    assert 'The service "mailer" has 3; its label with the most values is request_id.' in rejected.message
+    assert tenant.push(of_service("checkout", pod="new"))[0].outcome is Outcome.STORED
+
+    tenant.clock.seconds += USAGE_TTL_SECONDS
+    (rejected,) = tenant.push(of_service("checkout", pod="newer"))
+    assert "4 of 3 active" in rejected.message
+    assert 'request_id. The service "checkout" has 1. New series' in rejected.message
 
 
 def test_series_seen_by_one_distributor_is_known_to_the_others(tenant: Tenant) -> None:
