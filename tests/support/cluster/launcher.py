@@ -6,6 +6,7 @@ hundred of each, and all pytest-xdist workers share one preloader.
 
 from __future__ import annotations
 
+import atexit
 import errno
 import json
 import os
@@ -111,11 +112,8 @@ def _loaded() -> socket.socket:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     while connection.connect_ex(address) == errno.ECONNREFUSED:
         _load(address, run)
+    atexit.register(connection.close)
     return connection
-
-
-#: Python warns if a running subprocess is garbage-collected.
-_started: list[subprocess.Popen[bytes]] = []
 
 
 def _load(address: str, run: int) -> None:
@@ -126,11 +124,12 @@ def _load(address: str, run: int) -> None:
         except OSError:
             return
         listener.listen()
-        process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)],
-            cwd=ROOT,
-            env={**clean_environment(), **WHILE_LOADING},
-            stdin=subprocess.DEVNULL,
-            pass_fds=[listener.fileno()],
+        listener.set_inheritable(True)
+        # Not a Popen, which must be waited for: the preloader outlives the worker that starts it.
+        preloader = [sys.executable, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)]
+        os.posix_spawnp(
+            "env",
+            ["env", f"--chdir={ROOT}", *preloader],
+            {**clean_environment(), **WHILE_LOADING},
+            file_actions=[(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)],
         )
-    _started.append(process)

@@ -359,7 +359,7 @@ def test_units_are_understood_by_systemd(tmp_path: Path) -> None:
     if program is None:
         pytest.skip("no systemd-analyze (Debian: systemd)")
     for file in UNITS:
-        text = file.read_text(encoding="utf-8").replace("/opt/phlareweb/.venv/bin/python", sys.executable)
+        text = file.read_text(encoding="utf-8").replace("/opt/phlareweb/.venv/bin/python", f'"{sys.executable}"')
         assert "MemoryDenyWriteExecute=" not in text, "kernels are machine code made at run time"
         (tmp_path / file.name).write_text(text, encoding="utf-8")
     names = [str(tmp_path / file.name.replace("@.", "@ingester-0.")) for file in UNITS]

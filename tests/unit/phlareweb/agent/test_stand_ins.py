@@ -1,6 +1,5 @@
 """A stand-in differs from its original only in what it replaces."""
 
-import asyncio
 import inspect
 
 import pytest
@@ -24,7 +23,7 @@ def test_every_attribute_is_that_of_the_original(kind, original):
 
     for name in {*dir(original), *dir(kind)} - {*kind.REPLACED}:
         assert getattr(stand_in, name, "missing") == getattr(original, name, "missing"), name
-    for view in (asyncio.iscoroutinefunction, inspect.ismethod, inspect.isgenerator, repr, hash):
+    for view in (inspect.iscoroutinefunction, inspect.ismethod, inspect.isgenerator, repr, hash):
         assert view(stand_in) == view(original), view
     assert stand_in == original
 
