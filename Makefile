@@ -14,11 +14,25 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate mutants replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
+.PHONY: help up shell fix test test-all newcomer check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate mutants replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
-help:  ## List the targets
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z%-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+# The groups of the help, in their order. Each target's line is the comment after its name.
+define HELP_GROUPS
+Start here: up test check
+Develop: fix lint shell docs reference pictures clean distclean
+Other tests: test-% test-all integration browser newcomer pythons
+Long runs: fuzz model simulate mutants histories drill chaos chaos-hosts soak replay
+Beside other programs: clients collector profilecli containers kubernetes cpython-tests library-tests
+Measure and release: bench bench-ui wheels contract
+endef
+
+help: export GROUPS_OF_HELP = $(HELP_GROUPS)
+help:
+	@echo "$$GROUPS_OF_HELP" | awk ' \
+		FILENAME != "-" { if (/^[a-z%-]+:.*## /) { split($$0, parts, ":.*## "); text[parts[1]] = parts[2] }; next } \
+		{ split($$0, group, ": "); print (FNR > 1 ? "\n" : "") group[1]; count = split(group[2], names, " "); \
+		  for (i = 1; i <= count; i++) printf "  make %-14s %s\n", names[i], text[names[i]] }' Makefile -
 
 # Tests start hundreds of processes. Without a bytecode cache, each one would compile all modules again.
 test test-% check lint docs reference kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
@@ -45,12 +59,15 @@ endif
 
 # One stage after the other, because servers under load do more work the longer a test takes.
 test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md lists the programs they need
-	@$(MAKE) --keep-going --jobs=1 $(addprefix test-,$(filter-out docs unit lint,$(shell $(BIN)/python -m tests.ci.plan all)))
+	@$(MAKE) --keep-going --jobs=1 $(addprefix test-,$(filter-out docs unit lint newcomer,$(shell $(BIN)/python -m tests.ci.plan all)))
 
 test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
 	$(if $(filter alone hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
 
 test-profiler: pythons
+
+newcomer:  ## Run make up and make test as a new user on the newest Python, or ARGS=3.12; needs micromamba
+	$(PYTHON) -m tests.ci.newcomer $(ARGS)
 
 check: lint kernels  ## Run the quick checks: format, lint, types, settings, migrations, unit tests
 	$(PYTEST) -q -n logical --dist loadgroup tests/unit tests/test_architecture.py

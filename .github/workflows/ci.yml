@@ -1,4 +1,4 @@
-# Runs each stage of .ci/run in a job of its own.
+# Runs each stage of .ci/run in a job of its own, and the stage newcomer once per Python.
 name: CI
 
 on:
@@ -35,6 +35,8 @@ jobs:
       fail-fast: false
       matrix:
         stage: ${{ fromJSON(needs.plan.outputs.stages) }}
+        exclude:
+          - stage: newcomer
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -66,3 +68,18 @@ jobs:
           key: ${{ matrix.stage }}-${{ github.sha }}
           restore-keys: ${{ matrix.stage }}-
       - run: .ci/run ${{ matrix.stage }}
+
+  newcomer:
+    name: newcomer on Python ${{ matrix.python }}
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make newcomer ARGS=${{ matrix.python }}

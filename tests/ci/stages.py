@@ -140,6 +140,7 @@ STAGES = (
         workers=4,
     ),
     Stage("benchmarks", ("tests/bench",), minutes=12, ignores=_MANUAL),
+    Stage("newcomer", command="make newcomer", minutes=15, ignores=_MANUAL),
 )
 #: Building the Collector takes minutes, so CI replays what it sends instead. ``make collector`` runs this stage.
 COLLECTOR = Stage("collector", ("tests/integration",), markers=("collector",), has_literal_markers=True)
