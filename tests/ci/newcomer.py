@@ -32,7 +32,7 @@ EXIT_SECONDS = 15.0
 #: The variables of the developer, of CI and of the outer make. Those for package indexes and proxies are passed on.
 _NOT_INHERITED = ("PHLARE_", "PYTHON", "PYTEST_", "XDG_", "NUMBA_", "MAKE", "MFLAGS", "ARGS", "NO_SKIPS", "NOT_TESTED")
 _WARNING = re.compile(r"Warning\b|warnings summary|Traceback")
-_PROFILE_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+_PROFILE_TYPE = "process_cpu:samples:count::"
 
 
 def supported_pythons() -> list[str]:
@@ -89,7 +89,7 @@ class Newcomer:
         with subprocess.Popen(["make", "up", f"ARGS=--port {port} --grpc-port 0"], **self._process_options()) as up:
             try:
                 for url, body, expected in (
-                    (f"{api}/upload?service_name=hello", b"main;checkout;query 70", b"hello"),
+                    (f"{api}/upload?service_name=hello", b"main;checkout;query 70", b"profile_ids"),
                     (f"{api}/flamegraph?profile_type={_PROFILE_TYPE}&from=now-1h", None, b"checkout"),
                 ):
                     _wait_for_response(up, urllib.request.Request(url, body), expected)
