@@ -387,12 +387,7 @@ class Distributor:
         """
         assert self._series is not None
         items, job.new_items = job.new_items, []
-        labelled = [
-            GroupSeries(series.key, series.members, group.labels)
-            for item in items
-            if item.prepared is not None
-            for series, group in zip(item.series, item.prepared.groups, strict=True)
-        ]
+        labelled = [series for item in items for series in _labelled_series(item)]
         rejections = self._series.admit(job.tenant, labelled, job.known[0].limits)
         first = 0
         for item in items:
@@ -503,6 +498,14 @@ def _stored(groups: Sequence[FastPathGroup | PreparedGroup], label_sets: bytes) 
         return (), 0, 0
     ids = GroupIds(groups[0].profile_id, label_sets) if label_sets else tuple(map(id_text, map(_ID, groups)))
     return ids, sum(map(_SAMPLES, groups)), len(ids) * len(groups[0].sample_types)
+
+
+def _labelled_series(item: _Item) -> list[GroupSeries]:
+    """Return the series of each group of a profile, with the labels that their registration needs."""
+    groups: Sequence[FastPathGroup | PreparedGroup] = item.prepared.groups if item.prepared else ()
+    return [
+        GroupSeries(series.key, series.members, group.labels) for series, group in zip(item.series, groups, strict=True)
+    ]
 
 
 def _leave_out(item: _Item, rejections: Mapping[int, Rejection]) -> None:
