@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import tempfile
 import time
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,6 +24,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.sample_groups import offsets_of
+from ingest.time_units import ALL_DAYS
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS
 
@@ -91,28 +93,35 @@ def write_sums(workers: str) -> None:
         catch_up(hours + 1)
         cpu_ms = 1000 * sum(map(catch_up, range(hours, 0, -1))) / (hours * int(workers) * 3600 / UPLOAD_SECONDS)
         show(f"summing each hour, {workers} workers", cpu_ms, "CPU ms per upload")
-    manifests = [day.manifest for day in maintenance.records.days(DEFAULT_TENANT).values()]
+    manifests = [day.manifest for day in maintenance.records.days(DEFAULT_TENANT, ALL_DAYS).values()]
     size = sum(sum((manifest.blocks | manifest.step_blocks).values()) for manifest in manifests)
     share = size / blocks.aggregate(size=Sum("size_bytes"))["size"]
     show(f"size of the sums, {workers} workers: relative to the blocks", share, "x", "<= 0.25")
 
 
 def _hour(recorded: PartContent, workers: int, start: int, end: int) -> PartContent:
-    rng, by_time = np.random.default_rng(start), np.argsort(recorded.time_ns, kind="stable")
-    _, first, counts = np.unique(recorded.time_ns[by_time], return_index=True, return_counts=True)
+    rng = np.random.default_rng(start)
     turn, worker = np.divmod(np.arange(3600 // UPLOAD_SECONDS * workers), workers)
     seconds = start + turn * UPLOAD_SECONDS + 9 * worker / workers + rng.random(len(turn)) / 20
+    return resampled(recorded, seconds, map(labels_of, worker.tolist(), (end - seconds).tolist()), rng)
+
+
+def resampled(
+    recorded: PartContent, seconds: np.ndarray, senders: Iterable[Mapping[str, str]], rng: np.random.Generator
+) -> PartContent:
+    """Return one upload per timestamp, each with the labels of its sender."""
+    by_time = np.argsort(recorded.time_ns, kind="stable")
+    _, first, counts = np.unique(recorded.time_ns[by_time], return_index=True, return_counts=True)
     processes: dict[tuple[tuple[str, str], ...], int] = {}
-    senders = map(labels_of, worker.tolist(), (end - seconds).tolist())
     process = np.array([processes.setdefault(tuple(labels.items()), len(processes)) for labels in senders])
     series = [tuple(sorted((dict(kind) | dict(own)).items())) for own in processes for kind in recorded.series]
-    chosen = rng.integers(len(first), size=len(turn))
+    chosen = rng.integers(len(first), size=len(seconds))
     upload, at = ranges(first[chosen], counts[chosen])
     row = by_time[at]
     of_sample, sample = ranges(recorded.sample_offsets[row], recorded.sample_counts[row])
     types = np.array([label_value(labels, LABEL_PROFILE_TYPE) for labels in recorded.series])
     kind = recorded.row_series[row]
-    factor = np.where((np.char.find(types, ":count:") < 0)[kind], rng.uniform(0.98, 1.02, len(turn))[upload], 1)
+    factor = np.where((np.char.find(types, ":count:") < 0)[kind], rng.uniform(0.98, 1.02, len(seconds))[upload], 1)
     value = np.ceil(recorded.sample_value[sample] * factor[of_sample]).astype(np.int64)
     node, parent = recorded.sample_node[sample], recorded.symbols.node_parent
     moving = np.flatnonzero(np.isin(types, (CPU_TIME.id, WALL_TIME.id))[kind][of_sample])
@@ -120,7 +129,7 @@ def _hour(recorded: PartContent, workers: int, start: int, end: int) -> PartCont
     while len(moving := moving[parent[node[moving]] > 0]):
         node[moving] = parent[node[moving]]
         moving = moving[rng.random(len(moving)) < 0.8]
-    offsets, ids = offsets_of(recorded.sample_counts[row]), rng.integers(2**64, size=(2, len(turn)), dtype=np.uint64)
+    offsets, ids = offsets_of(recorded.sample_counts[row]), rng.integers(2**64, size=(2, len(seconds)), dtype=np.uint64)
     used, row_series = np.unique(process[upload] * len(types) + kind, return_inverse=True)
     span = recorded.sample_span[sample] * (ids[0] | np.uint64(1))[upload][of_sample] if recorded.has_spans() else None
     return replace(

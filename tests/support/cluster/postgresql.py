@@ -160,3 +160,19 @@ def _responds(url: str) -> bool:
     except psycopg.Error:
         return False
     return True
+
+
+@contextmanager
+def persistent(folder: Path) -> Iterator[str]:
+    """Run a server whose data stays in ``folder``, and yield its URL. Every user must be able to reach the folder."""
+    programs, port = _programs(), free_port()
+    assert programs is not None
+    if not folder.exists():
+        shutil.move(_initialize()[1], folder)
+    control = [*_as_postgres(), str(programs / "pg_ctl"), "--silent", "-D", "data"]
+    options = f"-h 127.0.0.1 -p {port} -c unix_socket_directories= -c fsync=off"
+    subprocess.run([*control, "-l", "log", "-o", options, "start"], check=True, cwd=folder)
+    try:
+        yield f"postgresql://{USER}@127.0.0.1:{port}/postgres"
+    finally:
+        subprocess.run([*control, "stop"], check=True, cwd=folder)
