@@ -66,6 +66,13 @@ groups:
 
   - name: phlareweb-ticket
     rules:
+      - alert: PhlareDiskFillsUp
+        expr: min by (disk) (phlare_disk_free_bytes / (phlare_disk_growth_bytes_per_day > 0)) < 7
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: The disk of {{ $labels.disk }} will be full in {{ $value | humanize }} days
+          runbook: docs/how-to/runbook.md#phlarediskfillsup
       - alert: PhlareIngesterAway
         expr: sum by (ingester) (increase(phlare_hints_sent_total[5m])) > 0
         for: 5m

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import platform
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
 from django.conf import settings
+from django.db import DatabaseError
 
+from ingest.application.disks import current_disk_forecasts
 from ingest.application.health import all_components
 from ingest.application.health_status import get_health_watch, uptime_seconds
+from ingest.operations.disk_forecast import DiskForecast, advice_for
+from ingest.operations.facts import Service
 from ingest.operations.health import Component, Health, worst
 from ingest.operations.health_status import HealthState
 
@@ -29,7 +34,7 @@ def status_document() -> dict[str, Any]:
     """Return the version, this process's uptime and the health of every component. Blocks for a few seconds at most."""
     web = Component("web", "process", Health.OK, None, f"this process, {settings.BIND}")
     components = [web, *all_components()]
-    verdict = get_health_watch().verdict
+    verdict, disks = get_health_watch().verdict, _disk_forecasts(components)
     return {
         "version": settings.VERSION,
         "python_version": platform.python_version(),
@@ -38,12 +43,22 @@ def status_document() -> dict[str, Any]:
         "health": worst([_HEALTH[verdict.state], *(one.health for one in components)]).value,
         "verdict": verdict.as_json(),
         "components": [asdict(one) for one in components],
+        "disks": [asdict(disk) | {"days_left": disk.days_left, "summary": disk.summary} for disk in disks],
+        "disk_advice": advice_for(disks),
         "own_metrics_tenant": settings.INGEST.own_metrics_tenant,
         "configuration": [
             {"name": one.name, "value": one.value, "default": one.default, "is_set": one.is_set}
             for one in settings.PHLARE_ENVIRONMENT.in_force()
         ],
     }
+
+
+def _disk_forecasts(components: Sequence[Component]) -> list[DiskForecast]:
+    """Return no forecasts if the database has just failed its check, because reading them could hang."""
+    if any(part.name == Service.DATABASE and part.health in (Health.OK, Health.SLOW) for part in components):
+        with suppress(DatabaseError):
+            return current_disk_forecasts()
+    return []
 
 
 def status_text(document: Mapping[str, Any]) -> str:
@@ -54,6 +69,8 @@ def status_text(document: Mapping[str, Any]) -> str:
         f"phlareweb {document['version']}, {document['health']}, up {document['uptime_seconds']:.0f} s",
         *document["verdict"]["lines"],
         *("  ".join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[-1]]) for row in rows),
+        *(f"disk of {disk['name']}: {disk['summary']}" for disk in document["disks"]),
+        *filter(None, [document["disk_advice"]]),
     ]
     return "".join(f"{line.rstrip()}\n" for line in lines)
 

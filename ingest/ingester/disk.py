@@ -41,6 +41,14 @@ def shortage(directory: Path, wanted_bytes: int, files: Files) -> str:
     return f"{directory} has {free >> 20} MiB free, less than the {wanted_bytes >> 20} MiB that must stay free."
 
 
+def usable_bytes(directory: Path, reserved_bytes: int, files: Files) -> int | None:
+    """Return the free bytes beyond those that must stay free, or None if the disk cannot be examined."""
+    try:
+        return max(0, files.free_bytes(directory) - reserved_bytes)
+    except OSError:
+        return None
+
+
 def probe(directory: Path, files: Files) -> str:
     """Write a small file. Return an error message if that fails, otherwise an empty string."""
     path = directory / PROBE_FILE

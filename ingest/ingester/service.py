@@ -75,6 +75,7 @@ class IngesterStatus:
     local_blocks: int
     damaged_blocks: int
     quarantine_bytes: int
+    disk_free_bytes: int | None  #: beyond what must stay free; None if the disk cannot be examined
     read_only: bool
     read_only_reason: str  #: empty while writes are accepted
     read_only_since_ms: int | None  #: None while writes are accepted

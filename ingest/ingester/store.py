@@ -28,7 +28,7 @@ from pathlib import Path
 from ingest.ingester.admission import JITTER_NS, MAX_AHEAD_NS, Admission, TenantTimes, after_part, rewound
 from ingest.ingester.block_work import BlockExecutor, batches, one_by_one
 from ingest.ingester.checkpoint import CheckpointPlan
-from ingest.ingester.disk import ReadOnly, shortage
+from ingest.ingester.disk import ReadOnly, shortage, usable_bytes
 from ingest.ingester.eviction import ROOM_FACTOR, make_room
 from ingest.ingester.head_log import HeadLog
 from ingest.ingester.head_sizes import HeadSizes
@@ -323,6 +323,7 @@ class IngesterStore:
             local_blocks=len(self.blocks),
             damaged_blocks=self.blocks.damaged_blocks,
             quarantine_bytes=self.blocks.damaged_bytes + sum(log.quarantine_bytes for log in (wal, wbl, metrics)),
+            disk_free_bytes=usable_bytes(self._config.directory, self._config.min_free_disk_bytes, self._files),
             read_only=bool(self._read_only.reason),
             read_only_reason=self._read_only.reason,
             read_only_since_ms=self._read_only.since_ms,

@@ -24,6 +24,7 @@ class StoreStatus:
     local_blocks: int
     damaged_blocks: int  #: quarantined because they cannot be read
     quarantine_bytes: int  #: size of the quarantined blocks and WAL ranges
+    disk_free_bytes: int | None  #: beyond what must stay free; None if the disk cannot be examined
     read_only: bool
     read_only_reason: str  #: empty while writes are accepted
     read_only_since_ms: int | None  #: None while writes are accepted

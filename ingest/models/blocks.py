@@ -82,6 +82,13 @@ class BlockRecord(models.Model):
             # Retention searches for expired blocks across all tenants.
             models.Index(fields=["max_time_ns"], condition=models.Q(state=BlockState.KEPT.value), name="block_by_age"),
             models.Index(fields=["state", "state_since_ms"], name="block_by_state"),
+            # Planning searches for the days that have new or uncompacted blocks.
+            models.Index(fields=["registered_at"], name="block_by_registration"),
+            models.Index(
+                fields=["max_time_ns"],
+                condition=models.Q(state=BlockState.KEPT.value, level=1),
+                name="block_uncompacted",
+            ),
         ]
         ordering = ["-ulid"]
         verbose_name = "block"
@@ -131,6 +138,7 @@ class RollupRecord(models.Model):
             models.Index(fields=["tenant", "max_time_ns"], name="rollup_by_tenant_and_time"),
             models.Index(fields=["max_time_ns"], condition=models.Q(state=BlockState.KEPT.value), name="rollup_by_age"),
             models.Index(fields=["state", "state_since_ms"], name="rollup_by_state"),
+            models.Index(fields=["gauge_version"], name="rollup_by_gauge_version"),
         ]
         ordering = ["-ulid"]
 

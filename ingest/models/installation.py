@@ -1,4 +1,4 @@
-"""Facts about the whole installation: its identity, its storage formats and its ingesters."""
+"""Facts about the whole installation: its identity, its storage formats, its ingesters and its disks."""
 
 from __future__ import annotations
 
@@ -16,6 +16,9 @@ class InstallationRecord(models.Model):
     sequence = models.BigIntegerField(default=0)
     is_replacement = models.BooleanField(default=False)
     has_stale_retention = models.BooleanField(default=False)
+    has_unrecorded_change = models.BooleanField(
+        default=False, db_default=False, help_text="Whether a process could not advance the sequence number."
+    )
     worker_variables = models.JSONField(
         default=list, help_text="Names of the environment variables that are set for workers."
     )
@@ -45,3 +48,18 @@ class RosterRecord(models.Model):
 
     def __str__(self) -> str:
         return f"roster of {self.ring}"
+
+
+class DiskRecord(models.Model):
+    """The free space of a disk in one hour. See :mod:`ingest.operations.disk_forecast`."""
+
+    name = models.CharField(max_length=255, help_text="The id of an ingester, or the name of the bucket's disk.")
+    hour = models.IntegerField(help_text="Hours since 1970.")
+    peak_free_bytes = models.BigIntegerField()
+    last_free_bytes = models.BigIntegerField()
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["name", "hour"], name="one_disk_record_per_hour")]
+
+    def __str__(self) -> str:
+        return f"hour {self.hour} of {self.name}"

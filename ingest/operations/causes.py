@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from ingest.operations.disk_forecast import SPACE_ADVICE
 from ingest.operations.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.operations.outcomes import FailureReason, Failures
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -29,7 +30,10 @@ class HealthCause:
 
 
 #: Advice for an ingester that rejects pushes because its disk is full or broken.
-DISK_ADVICE = "Free up space on the disk, or replace the disk. PHLARE_MIN_FREE_DISK_BYTES sets the minimum free space."
+DISK_ADVICE = (
+    f"Free up space on the disk, or replace the disk. {SPACE_ADVICE} "
+    "PHLARE_MIN_FREE_DISK_BYTES sets the minimum free space."
+)
 
 #: Singular text, plural text and advice for each condition. UNREACHED ingesters are reported with their Redis instead.
 _OF_INGESTERS = {

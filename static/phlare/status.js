@@ -20,6 +20,7 @@ function show(response) {
   $('no-metrics').hidden = Boolean(tenant);
   if (tenant && $('own-metrics').hidden) showOwnMetrics(tenant);
   showComponents(response);
+  showDisks(response);
   showSettings();
 }
 
@@ -31,6 +32,13 @@ function showComponents({ verdict, version, uptime_seconds: up, python_version: 
     cell(badge(one.health)),
     numberCell(one.latency_ms === null ? '—' : `${one.latency_ms.toFixed(1)} ms`),
     cell(one.detail))));
+}
+
+function showDisks({ disks = [], disk_advice: advice }) {
+  $('disks-panel').hidden = !disks.length;
+  $('disks').tBodies[0].replaceChildren(...disks.map((disk) => element('tr', {}, headCell(disk.name), cell(disk.summary))));
+  $('disk-advice').hidden = !advice;
+  $('disk-advice').textContent = advice;
 }
 
 function showSettings() {

@@ -6,6 +6,7 @@ the ingester's name.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from functools import cache
 
@@ -18,6 +19,7 @@ from ingest.maintenance.compaction.plan import JobState
 from ingest.maintenance.compaction.ports import StoredJob
 from ingest.maintenance.compaction.worker import JobResult
 from ingest.maintenance.retention.service import RetentionResult
+from ingest.operations.disk_forecast import DiskForecast
 from ingest.profiles.record.acks import AckCode
 from ingest.storage.block.shipper import UploadStats
 
@@ -65,6 +67,17 @@ _RULE_DELAY = Gauge(
 _REDIS_SHARE = Gauge(
     "phlare_redis_memory_share", "Redis memory in use, as a fraction of its limit.", multiprocess_mode="mostrecent"
 )
+_DISK_FREE = Gauge(
+    "phlare_disk_free_bytes",
+    "Free space of an ingester's disk or of a local bucket, without what must stay free.",
+    ["disk"],
+    multiprocess_mode="mostrecent",
+)
+_DISK_GROWTH = Gauge(
+    "phlare_disk_growth_bytes_per_day", "Loss of free space in the last day.", ["disk"], multiprocess_mode="mostrecent"
+)
+#: The gauges of disks that this process has set.
+_shown_disks: set[tuple[Gauge, str]] = set()
 _QUEUED = Gauge(
     "phlare_ingester_queue_messages",
     "Push messages waiting in the queue.",
@@ -133,6 +146,18 @@ def count_retention(done: RetentionResult, now_seconds: float) -> None:
     _RETENTION_BYTES.inc(done.deleted_bytes)
     if not done.failed:
         _RETENTION_SUCCESS.set(now_seconds)
+
+
+def show_disks(forecasts: Sequence[DiskForecast]) -> None:
+    """Set the gauges of the disks. A shared gauge cannot be removed, so one that is no longer known becomes NaN."""
+    values: dict[tuple[Gauge, str], float] = dict.fromkeys(_shown_disks, math.nan)
+    for disk in forecasts:
+        values[_DISK_FREE, disk.name] = disk.free_bytes
+        if disk.growth_bytes_per_day is not None:
+            values[_DISK_GROWTH, disk.name] = disk.growth_bytes_per_day
+    for (gauge, name), value in values.items():
+        gauge.labels(name).set(value)
+    _shown_disks.update(values)
 
 
 def count_compaction(done: JobResult) -> None:

@@ -27,6 +27,18 @@ class ComponentResponse(serializers.Serializer):
     detail = serializers.CharField()
 
 
+class DiskResponse(serializers.Serializer):
+    """The forecast for the disk of an ingester or of a local bucket."""
+
+    name = serializers.CharField(help_text="The ingester's id, or `(bucket)`.")
+    free_bytes = serializers.IntegerField(help_text="Free space, without what must stay free.")
+    growth_bytes_per_day = serializers.IntegerField(
+        allow_null=True, help_text="Loss of free space in the last day; null in the first hours."
+    )
+    days_left = serializers.FloatField(allow_null=True, help_text="Null if the disk is not known to fill up.")
+    summary = serializers.CharField()
+
+
 class SettingResponse(serializers.Serializer):
     """One setting of the web process. For a secret, the response only says whether it is set."""
 
@@ -49,6 +61,8 @@ class StatusResponse(serializers.Serializer):
     )
     verdict = VerdictResponse()
     components = ComponentResponse(many=True)
+    disks = DiskResponse(many=True)
+    disk_advice = serializers.CharField(allow_blank=True, help_text="Empty unless a disk is full within a week.")
     own_metrics_tenant = serializers.CharField(
         help_text="Tenant that stores the server's own metrics. Empty if there is no such tenant."
     )

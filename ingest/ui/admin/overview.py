@@ -17,9 +17,11 @@ from django.http import HttpRequest
 
 from ingest.adapters.write_path.redis_inbox import RETAINED_HOURS
 from ingest.api.metrics import discarded_profiles
+from ingest.application.disks import current_disk_forecasts
 from ingest.application.health_status import get_health_watch
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
+from ingest.operations.disk_forecast import advice_for
 from ingest.querier.types import UnavailableError
 from ingest.text.units import format_duration, quantity
 from ingest.time_units import MS_PER_HOUR, NS_PER_MS
@@ -50,6 +52,8 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     found: dict[str, Any] = {"ring": _ring()}
     if user.has_perm("ingest.view_blockrecord"):
         found["storage"] = _storage()
+        disks = current_disk_forecasts()
+        found["disks"] = {"rows": disks, "advice": advice_for(disks)}
     if user.has_perm("ingest.view_tenant"):
         received = _received()
         found["tenants"] = _tenants(received)

@@ -6,16 +6,18 @@ import math
 import os
 import re
 import shutil
+import sqlite3
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from ingest.operations.disk_forecast import BUCKET_DISK
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.alerts import RULES, commands_of, reading, run_shell_line, would_fire
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
@@ -168,6 +170,27 @@ def ingester_read_only(scene: Scene, alert: Watched) -> None:
     alert.ends()
 
 
+def disk_fills_up(scene: Scene, alert: Watched) -> None:
+    """The bucket's disk had twice its free space a day ago. The runbook's period then deletes an old block."""
+    hour, free_bytes = int(time.time()) // 3600, shutil.disk_usage(scene.cluster.data_dir).free
+
+    def pretend(free_a_day_ago: int) -> None:
+        earlier = [(BUCKET_DISK, hour - 25, free_a_day_ago), (BUCKET_DISK, hour - 1, free_bytes)]
+        with closing(sqlite3.connect(scene.cluster.data_dir / "phlareweb.sqlite3", timeout=60)) as database, database:
+            columns = "name, hour, peak_free_bytes, last_free_bytes"
+            database.executemany(f"REPLACE INTO ingest_diskrecord ({columns}) VALUES (?, ?, ?, 0)", earlier)
+
+    scene.blocks_of(time.time_ns() // 1_000_000 - 40 * DAY_MS)
+    pretend(2 * free_bytes)
+    alert.fires()
+    assert re.search(rb"\(bucket\)[^}]+ per day; [^}]+ left", scene.cluster.request("GET", "/api/v1/status")[1])
+    alert.type()
+    wait_for(lambda: "marked" in scene.cluster.manage("catalogue", "list"), 60, "retention hides the old block")
+    scene.cluster.manage("tenant", "set", "anonymous", "retention-period", "0")
+    pretend(free_bytes // 2)
+    alert.ends()
+
+
 def redis_fills_up(scene: Scene, alert: Watched) -> None:
     alert.use = lambda: [scene.push(mark=os.urandom(500).hex()) for _ in range(50)]
     with scene.redis.client() as client:
@@ -305,7 +328,7 @@ STORIES = {
     for story in (
         requests_fail, ingester_read_only, redis_fills_up, ingester_away, ingester_not_ready, uploads_stopped,
         merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_away, messages_fail,
-        overloaded, ingester_stalled, profiles_rejected, no_metrics,
+        overloaded, ingester_stalled, profiles_rejected, disk_fills_up, no_metrics,
     )
 }  # fmt: skip
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import math
 import re
 import shlex
 import subprocess
@@ -15,6 +16,7 @@ import tempfile
 from collections.abc import Mapping
 
 from prometheus_client.parser import text_string_to_metric_families
+from prometheus_client.samples import Sample
 
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster
@@ -32,11 +34,15 @@ def reading(cluster: Cluster) -> dict[str, float]:
     except (OSError, http.client.HTTPException):
         return {}
     return {
-        one.name + "{" + ",".join(f"{name}={json.dumps(text)}" for name, text in one.labels.items()) + "}": one.value
+        _series_name(sample): sample.value
         for family in text_string_to_metric_families(page)
-        for one in family.samples
-        if one.name in _QUERIED and not one.name.endswith("_bucket")
+        for sample in family.samples
+        if sample.name in _QUERIED and not sample.name.endswith("_bucket") and not math.isnan(sample.value)
     }
+
+
+def _series_name(sample: Sample) -> str:
+    return sample.name + "{" + ",".join(f"{name}={json.dumps(text)}" for name, text in sample.labels.items()) + "}"
 
 
 def would_fire(alert: str, first: Mapping[str, float], second: Mapping[str, float]) -> bool:

@@ -1,0 +1,81 @@
+"""Estimates when a disk will be full, from its free space in the last day. Pure functions.
+
+WALs, compaction and replaced blocks take space for less than an hour. Each hour is therefore represented by its highest
+free space. A whole day is compared where possible, because traffic follows the time of day.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from ingest.text.units import counted, quantity
+
+#: The name of a local bucket's disk. It is no valid ingester id.
+BUCKET_DISK: Final = "(bucket)"
+HOURS_PER_DAY: Final = 24
+#: Over fewer hours, the growth of a new installation is mostly that of its WAL.
+MIN_HOURS: Final = 6
+#: The shipped alert has the same threshold.
+WARNING_DAYS: Final = 7
+
+SPACE_ADVICE: Final = (
+    'Profiles are retained forever by default: "phlareweb tenant set TENANT retention-period 30d" limits that. To get '
+    "the space of a local bucket back within minutes, also restart with PHLARE_RETENTION_DELAY_SECONDS=300."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class DiskHour:
+    """The free space of a disk in one hour, without what must stay free."""
+
+    hour: int  #: since 1970
+    peak_free_bytes: int
+    last_free_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class DiskForecast:
+    name: str  #: the id of an ingester, or BUCKET_DISK
+    free_bytes: int
+    growth_bytes_per_day: int | None  #: of everything on the disk; negative if it shrinks; None if it is not known yet
+
+    @property
+    def days_left(self) -> float | None:
+        """None if the disk is not known to fill up."""
+        growth = self.growth_bytes_per_day
+        return self.free_bytes / growth if growth is not None and growth > 0 else None
+
+    @property
+    def is_urgent(self) -> bool:
+        return self.free_bytes == 0 or (self.days_left is not None and self.days_left < WARNING_DAYS)
+
+    @property
+    def summary(self) -> str:
+        if self.free_bytes == 0:
+            return "full"
+        free, growth, days = f"{quantity(self.free_bytes, 'bytes')} free", self.growth_bytes_per_day, self.days_left
+        if growth is None:
+            return f"{free}; growth is known after about {MIN_HOURS + 1} hours"
+        if days is None:
+            return f"{free}; not growing"
+        left = "less than a day" if days < 1 else "over a year" if days > 365 else counted(int(days), "day")
+        return f"{free}; grows by {quantity(growth, 'bytes')} per day; {left} left"
+
+
+def advice_for(forecasts: Sequence[DiskForecast]) -> str:
+    """Return what to do if a disk is full within a week, and otherwise an empty string."""
+    urgent = [forecast.name for forecast in forecasts if forecast.is_urgent]
+    return f"The disk of {urgent[0]} has less than {WARNING_DAYS} days left. {SPACE_ADVICE}" if urgent else ""
+
+
+def forecast_disk(name: str, hours: Sequence[DiskHour]) -> DiskForecast:
+    """Return the forecast for a disk. ``hours`` is ascending and may have gaps. The last one is the current hour."""
+    *complete, current = hours
+    if not complete or complete[-1].hour - complete[0].hour < MIN_HOURS:
+        return DiskForecast(name, current.last_free_bytes, None)
+    last = complete[-1]
+    first = next((hour for hour in reversed(complete) if last.hour - hour.hour >= HOURS_PER_DAY), complete[0])
+    growth = (first.peak_free_bytes - last.peak_free_bytes) * HOURS_PER_DAY // (last.hour - first.hour)
+    return DiskForecast(name, current.last_free_bytes, growth)
