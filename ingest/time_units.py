@@ -15,3 +15,6 @@ MS_PER_MINUTE: Final = 60 * MS_PER_SECOND
 MS_PER_HOUR: Final = 60 * MS_PER_MINUTE
 MS_PER_DAY: Final = 24 * MS_PER_HOUR
 MS_PER_WEEK: Final = 7 * MS_PER_DAY
+
+#: The days since 1970 whose timestamps, and those of their neighbours, fit into 64 bits.
+ALL_DAYS: Final = range(-106_750, 106_750)

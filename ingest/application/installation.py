@@ -5,7 +5,7 @@ Unless documented otherwise, the functions raise BucketError and django.db.Datab
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
 import structlog
@@ -17,25 +17,31 @@ from ingest.adapters.catalogue.catalogue_rebuild import (
     RebuildResult,
     discard_interrupted_compactions,
     rebuild_catalogue,
+    update_blocks,
 )
+from ingest.adapters.catalogue.change_journal import changes_after
 from ingest.adapters.catalogue.identity_records import (
     advance_sequence,
     begin_recovery,
     finish_recovery,
+    mark_unrecorded_change,
     new_id,
     read_pairing,
+    record_deferred_changes,
     update_database_identity,
     upload_bucket,
 )
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
-from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
+from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups, rollup_folder_of, update_rollups
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.db.orm_audit import record_access
 from ingest.models import RosterRecord
 from ingest.operations.identity import Mismatch, MismatchError, Pairing
 from ingest.operations.types import Actor
+from ingest.storage.block.meta import META_FILE
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
+from ingest.storage.rollups.schema import FUNCTIONS_1H
 
 log = structlog.get_logger(__name__)
 
@@ -110,7 +116,7 @@ def synchronize() -> Pairing:
         pairing = read_pairing(bucket)
     if pairing.is_consistent:
         bucket_metadata.write_retention_settings(bucket)
-    if pairing.is_own_bucket:
+    if pairing.is_own_bucket and bucket_metadata.has_unfinished_deletions():
         bucket_metadata.write_deletions(bucket)
     revocations.write_revocations(bucket, pairing)
     return pairing
@@ -124,30 +130,50 @@ def recover_if_behind() -> Pairing:
         return pairing
     if not begin_recovery(pairing.database):
         return read_pairing(bucket)
-    rebuilt = recover_database(rereads_listed=False)  # queries fail meanwhile
+    # Queries fail meanwhile.
+    lost = changes_after(bucket, pairing.database.outdated_sequence, pairing.bucket.sequence)
+    rebuilt = _recover_changes(bucket, lost.folders)
     log.warning("database_recovered", blocks=rebuilt.blocks, removed=len(rebuilt.removed), left_out=rebuilt.left_out)
     is_stale = bool(bucket_metadata.retention_differences(bucket))
-    finish_recovery(pairing.bucket.sequence, has_stale_retention=is_stale)
+    finish_recovery(lost.last_sequence, has_stale_retention=is_stale)
+    record_deferred_changes(upload_bucket(), read_pairing(bucket))
     return read_pairing(bucket)
 
 
-def recover_database(rereads_listed: bool = True) -> RebuildResult:
+def recover_database() -> RebuildResult:
     """Apply the recorded revocations to a new or restored database, and rebuild its catalogue.
 
     Its compaction jobs are discarded. One that is still running cannot commit afterwards.
     """
     revocations.recover_revocations(blocks_bucket())
     discard_interrupted_compactions(blocks_bucket())
-    return rebuild_from_bucket(blocks_bucket(), rereads_listed=rereads_listed)
+    return rebuild_from_bucket(blocks_bucket())
+
+
+def _recover_changes(bucket: Bucket, folders: Collection[str] | None) -> RebuildResult:
+    """Like :func:`recover_database`, for an older copy that lacks the changes of these folders, or of any if None."""
+    revocations.recover_revocations(bucket)
+    interrupted = discard_interrupted_compactions(bucket)
+    if folders is not None:
+        changed = {*folders, *interrupted}
+        rollups = set(map(rollup_folder_of, changed))
+        bucket_metadata.recover_deletions(bucket, rereads_known=False)
+        if (updated := update_blocks(bucket, OrmCatalogue(), changed - rollups)) is not None:
+            return replace(updated, left_out=(*updated.left_out, *update_rollups(bucket, sorted(rollups))))
+    return rebuild_from_bucket(bucket, rereads_listed=False)
 
 
 def rebuild_from_bucket(
     bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter, rereads_listed: bool = True
 ) -> RebuildResult:
-    """Make the deletions and the catalogues of blocks and roll-ups match the bucket."""
-    bucket_metadata.recover_deletions(bucket)  # first, so that queries never see deleted profiles
-    rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress, rereads_listed)
-    return replace(rebuilt, left_out=(*rebuilt.left_out, *rebuild_rollups(bucket)))
+    """Make the deletions and the catalogues of blocks and roll-ups match the bucket. Lists the bucket once."""
+    # First, so that queries never see deleted profiles.
+    bucket_metadata.recover_deletions(bucket, rereads_known=rereads_listed)
+    listing = [key for key in bucket.list("") if key.endswith((META_FILE, FUNCTIONS_1H))]
+    rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress, rereads_listed, listing)
+    left_out = rebuild_rollups(bucket, listing)
+    mark_unrecorded_change()
+    return replace(rebuilt, left_out=(*rebuilt.left_out, *left_out))
 
 
 def accept(actor: Actor) -> RebuildResult:

@@ -8,7 +8,7 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.catalogue.identity_records import record_change, upload_bucket
+from ingest.adapters.catalogue.identity_records import record_change_or_defer, upload_bucket
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.db.database import database
 from ingest.adapters.redis.keys import GENERAL_QUEUE
@@ -16,9 +16,17 @@ from ingest.adapters.redis.task_publisher import send_task
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
 from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.maintenance.compaction.worker import JobResult
-from ingest.storage.files.errors import BucketError
+from ingest.querier.types import UnavailableError
+from ingest.time_units import ALL_DAYS
 from ingest.wiring import processes
-from ingest.wiring.compaction import get_compaction_turns, get_compactors, get_plannings
+from ingest.wiring.compaction import (
+    get_compaction_scope,
+    get_compaction_turns,
+    get_compactors,
+    get_plannings,
+    get_sum_maintenance,
+    get_sums_scope,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -30,23 +38,23 @@ def _run(job: int) -> JobResult | None:
     with get_compaction_turns().job():
         for compactor in get_compactors():
             if (done := compactor.run(job)) is not None:
-                _record_job()
+                _record_job(done.folders)
                 return done
     return None
 
 
-def _record_job() -> None:
+def _record_job(outputs: Sequence[str]) -> None:
     """If this fails, retention still advances the sequence number before it deletes the job's sources."""
     try:
         with database(CompactionDatabaseError):
-            record_change(upload_bucket())
-    except (BucketError, CompactionDatabaseError) as error:
+            record_change_or_defer(upload_bucket(), outputs)
+    except CompactionDatabaseError as error:
         log.warning("bucket_metadata_not_written", error=str(error))
 
 
-def _due() -> Sequence[int]:
+def _due(scope: Sequence[range] = (ALL_DAYS,)) -> Sequence[int]:
     """Plan jobs for all tenants, and return the ids of the jobs to run next."""
-    return [job for planning in get_plannings() for job in planning.round()]
+    return [job for planning in get_plannings(scope) for job in planning.round()]
 
 
 def plan() -> None:
@@ -54,10 +62,19 @@ def plan() -> None:
     if not settings.INGEST.compaction_enabled:
         return
     try:
-        _send(_due())
+        with database(CompactionDatabaseError):
+            scope = get_compaction_scope().next_days()
+        _send(_due(scope))
         show_compaction(OrmCompaction().jobs())
     except CompactionDatabaseError as error:
         log.warning("compaction_not_planned", problem=str(error))
+
+
+def update_sums() -> int:
+    """Update the sums of the days that need it, and return their number. Raises UnavailableError."""
+    with database(UnavailableError):
+        scope = get_sums_scope().next_days()
+    return get_sum_maintenance().run(scope)
 
 
 def resume() -> None:

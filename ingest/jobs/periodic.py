@@ -5,16 +5,20 @@ from __future__ import annotations
 import time
 from functools import partial
 
+import redis
 import structlog
 from django.conf import settings
+from django.db import DatabaseError
 
 from ingest.adapters.cluster.outcome_buckets import is_shedding_pushes
 from ingest.adapters.redis.clocks import ClockWatch
 from ingest.clock import unix_ms
 from ingest.jobs import (
+    audit,
     checks,
     compaction,
     debuginfo,
+    disks,
     incidents,
     own_metrics,
     release_watch,
@@ -25,18 +29,16 @@ from ingest.jobs import (
     ticks,
 )
 from ingest.maintenance.sums.service import GRACE_MS
+from ingest.operations.identity import MismatchError
 from ingest.operations.periodic import BackgroundRunner, OverloadThrottle, PeriodicRunner
 from ingest.querier.types import UnavailableError
-from ingest.storage.files.errors import BucketError
+from ingest.storage.files.errors import BucketError, StorageError
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
-from ingest.wiring.compaction import get_sum_maintenance
 from ingest.wiring.singleton import singleton
 
 log = structlog.get_logger(__name__)
 
-#: Interval between a worker's full scans of the bucket.
-REPAIR_SECONDS = 3600.0
 #: Check interval while the bucket is missing or blocks are damaged, so that the health status reflects a repair
 #: quickly.
 RECHECK_SECONDS = 2.0
@@ -45,6 +47,7 @@ CHECK_SECONDS = 30.0
 #: During an overload, analysis and compaction run once in this many of their intervals. Checks count as stopped only
 #: after five.
 OVERLOAD_INTERVALS = 3
+_UNAVAILABLE = (StorageError, UnavailableError, DatabaseError, redis.RedisError)
 
 
 def watch_clock() -> None:
@@ -70,9 +73,15 @@ def retain() -> None:
 
 
 def repair_catalogue() -> None:
-    """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
-    compare = storage.get_storage_maintenance().compare_with_catalogue
-    _get_repair_runner().run(compare)
+    """Take one step of the bucket's audit, and measure the disks. Failures are logged."""
+    try:
+        audit.audit_step()
+    except (MismatchError, *_UNAVAILABLE) as error:
+        log.warning("catalogue_not_compared", error=str(error))
+    try:
+        disks.measure_disks()
+    except _UNAVAILABLE as error:
+        log.warning("disks_not_measured", error=str(error))
 
 
 def compact() -> None:
@@ -103,10 +112,8 @@ def _update_sums() -> float | None:
     """Return the seconds until the next run, which deletes the replaced files and goes on with a backlog."""
     if not storage.get_storage_maintenance().is_consistent:
         return None
-    maintenance = get_sum_maintenance()
     try:
-        _get_orphan_runner().run(maintenance.delete_orphans)
-        return GRACE_MS / 1000 if maintenance.run() else None
+        return GRACE_MS / 1000 if compaction.update_sums() else None
     except (BucketError, UnavailableError) as error:
         log.warning("sums_not_planned", problem=str(error))
         return None
@@ -167,11 +174,6 @@ def _get_retention_runner() -> PeriodicRunner:
 
 
 @singleton
-def _get_repair_runner() -> PeriodicRunner:
-    return PeriodicRunner(REPAIR_SECONDS, time.monotonic)
-
-
-@singleton
 def _get_compaction_runner() -> PeriodicRunner:
     return PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)
 
@@ -199,11 +201,6 @@ def _get_releases_thread() -> BackgroundRunner:
 @singleton
 def _get_rules_thread() -> BackgroundRunner:
     return BackgroundRunner("rules", rules.evaluate_due)
-
-
-@singleton
-def _get_orphan_runner() -> PeriodicRunner:
-    return PeriodicRunner(2 * REPAIR_SECONDS, time.monotonic)
 
 
 @singleton

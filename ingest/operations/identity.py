@@ -7,6 +7,7 @@ last database to write to the bucket.
 The database and the bucket therefore each store the database id, the bucket id and a sequence number. The database's
 number is always incremented first, so a higher number in the bucket proves that the database is an older copy.
 The number advances after every upload, compaction and deletion, so a failover that loses one of them is noticed too.
+It does not advance while nothing changes.
 """
 
 from __future__ import annotations
@@ -22,9 +23,11 @@ IDENTITY_KEY: Final = f"{METADATA_FOLDER}/identity.json"
 RETENTION_SETTINGS_KEY: Final = f"{METADATA_FOLDER}/retention.json"
 GRANTS_KEY: Final = f"{METADATA_FOLDER}/grants.json"
 DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
+JOURNAL_FOLDER: Final = f"{METADATA_FOLDER}/journal"
 #: A marker file in the data directory during an incomplete restore. It blocks the server and backups.
 RESTORE_MARK: Final = "restoring"
-#: The sequence number of a database that is being recovered. It is lower than that of any bucket.
+#: A database that is being recovered has a negative sequence number, which is lower than that of any bucket. Earlier
+#: releases use this one. Lower ones encode the outdated number, so that an interrupted recovery can be repeated.
 RECOVERING: Final = -1
 
 
@@ -46,6 +49,18 @@ class DatabaseIdentity:
     sequence: int = 0
     is_replacement: bool = False  #: whether it was created after the bucket already had data
     has_stale_retention: bool = False  #: whether it is an older copy that lacks changes of retention settings
+
+    @property
+    def outdated_sequence(self) -> int | None:
+        """The sequence number before any unfinished recovery. None if that is unknown."""
+        if self.sequence == RECOVERING:
+            return None
+        return self.sequence if self.sequence >= 0 else RECOVERING - 1 - self.sequence
+
+    @property
+    def recovering_sequence(self) -> int:
+        """The sequence number that this database has while it is being recovered."""
+        return self.sequence if self.sequence < 0 else RECOVERING - 1 - self.sequence
 
 
 class Mismatch(StrEnum):

@@ -17,6 +17,7 @@ from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
+from ingest.adapters.catalogue.planning_scope import PlanningScope
 from ingest.adapters.read_path.block_cache import claim_folder
 from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.maintenance.compaction.plan import PlanLimits
@@ -30,6 +31,7 @@ from ingest.storage.merge.bounds import BOUNDS, bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.series_list import listed_metrics
+from ingest.time_units import ALL_DAYS
 from ingest.wiring.singleton import singleton
 
 #: Maximum number of new jobs per tenant and planning run.
@@ -42,11 +44,21 @@ def get_merger() -> Merger:
     return BlockMerger(_new_ulid, OrmRetention().limits, partial(compact, bounds=bounds))
 
 
-def get_plannings() -> Sequence[Planner]:
-    """Return the compaction planners for profile blocks and for metric blocks."""
+@singleton
+def get_compaction_scope() -> PlanningScope:
+    return PlanningScope()
+
+
+@singleton
+def get_sums_scope() -> PlanningScope:
+    return PlanningScope()
+
+
+def get_plannings(scope: Sequence[range] = (ALL_DAYS,)) -> Sequence[Planner]:
+    """Return the compaction planners for the profile blocks of some days, and for metric blocks."""
     config = settings.INGEST
     bounds = PlanLimits(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_A_ROUND)
-    return [Planner(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(), OrmMetricCompaction())]
+    return [Planner(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(scope), OrmMetricCompaction())]
 
 
 def get_compactors() -> Sequence[Compactor]:

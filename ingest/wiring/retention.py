@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from django.conf import settings
 
+from ingest.adapters.catalogue.identity_records import record_change_or_defer, upload_bucket
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.database import database
 from ingest.maintenance.compaction.rollups import calls_key, rollups_folder
 from ingest.maintenance.retention.service import (
     Retention,
     RetentionCatalogue,
+    RetentionDatabaseError,
 )
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.files.fs import escape_component
@@ -53,7 +56,14 @@ def _retention(
         folder_of=folder_of,
         uptime_ns=uptime_ns,
         derived_key=derived_key,
+        before_deleting=_record_deletion,
     )
+
+
+def _record_deletion(folders: Sequence[str]) -> None:
+    """A bucket that rejects the record does not stop retention, because only retention can free its space."""
+    with database(RetentionDatabaseError):
+        record_change_or_defer(upload_bucket(), folders)
 
 
 def uptime_ns() -> int:

@@ -7,7 +7,7 @@ delete blocks using the wrong retention period. All functions raise BucketError 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +17,7 @@ import structlog
 from ingest.adapters.catalogue.deletion_watermarks import (
     insert_deletion,
 )
+from ingest.adapters.catalogue.identity_records import record_change
 from ingest.models import ProfileDeletion, Tenant
 from ingest.operations.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
 from ingest.storage.files.bucket import Bucket
@@ -65,16 +66,26 @@ def write_deletions(bucket: Bucket) -> None:
             bucket.put(key, objects[key])
 
 
-def recover_deletions(bucket: Bucket) -> int:
+def has_unfinished_deletions() -> bool:
+    """Return whether a deletion is still being applied, which takes hours. Its copy may not be in the bucket yet."""
+    return bool(ProfileDeletion.objects.filter(removed_ms=0).exists())
+
+
+def recover_deletions(bucket: Bucket, keys: Collection[str] | None = None, rereads_known: bool = True) -> int:
     """Copy to the database the deletion records that exist only in the bucket, and return their number.
 
-    Damaged deletion records in the bucket are rewritten from the database.
+    ``keys`` are the records to consider, by default all. With ``rereads_known``, damaged records in the bucket are
+    rewritten from the database.
     """
-    keys = list(bucket.list(f"{DELETIONS_FOLDER}/"))
+    keys = list(bucket.list(f"{DELETIONS_FOLDER}/")) if keys is None else keys
+    if not keys:
+        return 0
     # read after listing the bucket, because a row is committed before its object is written
     known = _deletion_objects()
     added = 0
     for key in keys:
+        if key in known and not rereads_known:
+            continue
         content = bucket.get(key)
         if key in known:
             if content != known[key]:
@@ -89,8 +100,10 @@ def recover_deletions(bucket: Bucket) -> int:
 
 def write_retention_settings(bucket: Bucket) -> None:
     """Write the retention settings of all tenants to the bucket, unless the bucket's copy is up to date."""
-    current = _current_retention()
-    if current != _recorded_retention(bucket):
+    current, recorded = _current_retention(), _recorded_retention(bucket)
+    if current != (recorded or {}):
+        record_change(bucket)  # so that an older copy of the database does not bring the previous settings back
+    if current != recorded:
         bucket.put(RETENTION_SETTINGS_KEY, msgspec.json.encode(current))
 
 

@@ -11,8 +11,8 @@ no matter how these two steps interleave with the rebuild:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 
 from ingest.adapters.catalogue.deletion_records import reopen_all_deletions
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
@@ -33,6 +33,8 @@ class RebuildResult:
     blocks: int  #: complete blocks found
     removed: tuple[str, ...]  #: ULIDs of rows without a block in the bucket
     left_out: tuple[str, ...]  #: ``key: reason`` for each unreadable meta.json
+    #: folders of the blocks that had no row; only a partial update reports them
+    added: tuple[str, ...] = field(default=(), compare=False)
 
 
 @dataclass(slots=True)
@@ -41,6 +43,7 @@ class _BucketScan:
 
     profiles: set[str] = field(default_factory=set)  #: ULIDs of complete profile blocks
     metrics: set[str] = field(default_factory=set)  #: ULIDs of complete metric blocks
+    folders: list[str] = field(default_factory=list)  #: of all these blocks
     compacted: list[tuple[BlockMeta, str]] = field(default_factory=list)  #: (meta, prefix), not yet written
     left_out: list[str] = field(default_factory=list)  #: ``key: reason`` for each unreadable meta.json
 
@@ -50,6 +53,7 @@ def rebuild_catalogue(
     catalogue: OrmCatalogue,
     progress: Callable[[Sequence[str]], Iterable[str]],
     rereads_listed: bool = True,
+    listing: Iterable[str] | None = None,
 ) -> RebuildResult:
     """Update the catalogue to match the bucket.
 
@@ -57,9 +61,9 @@ def rebuild_catalogue(
     bucket cannot be read. Rows written before the error are valid.
 
     Without `rereads_listed`, the ``meta.json`` of a block that has a row is not downloaded. That is enough for an older
-    copy of the database, because blocks are immutable.
+    copy of the database, because blocks are immutable. `listing` has the bucket's keys, if the caller has listed them.
     """
-    keys = _metas(bucket)
+    keys = _metas(bucket.list("") if listing is None else listing)
     profiles: set[str] = set()
     metrics: set[str] = set()
     if not rereads_listed:
@@ -75,8 +79,8 @@ def rebuild_catalogue(
     return RebuildResult(len(found.profiles), removed, tuple(found.left_out))
 
 
-def discard_interrupted_compactions(bucket: Bucket) -> None:
-    """Clean up interrupted compactions after a restore.
+def discard_interrupted_compactions(bucket: Bucket) -> list[str]:
+    """Clean up interrupted compactions after a restore. Return the folders of the blocks whose rows it deletes.
 
     Deletes all compaction jobs. Also deletes the catalogue rows of pending roll-ups, and of pending output blocks that
     were fully uploaded.
@@ -87,28 +91,55 @@ def discard_interrupted_compactions(bucket: Bucket) -> None:
     """
     CompactionJob.objects.all().delete()
     RollupRecord.objects.filter(state=BlockState.PENDING).delete()
+    folders = []
     for records in (BlockRecord, MetricBlockRecord):
         for row in records.objects.filter(state=BlockState.PENDING):
             if bucket.exists(f"{row.prefix}/{row.ulid}/{META_FILE}"):
+                folders.append(f"{row.prefix}/{row.ulid}")
                 row.delete()
+    return folders
 
 
-def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
-    """Add the blocks that are in the bucket but not in the catalogue. Existing rows are not changed.
+def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue, listing: Iterable[str]) -> RebuildResult:
+    """Add the blocks whose ``meta.json`` is among some keys, but that have no row. Existing rows are not changed.
 
     Raises BucketError and django.db.DatabaseError.
     """
-    keys = _metas(bucket)
-    unlisted = _without(keys, _listed(BlockRecord, keys) | _listed(MetricBlockRecord, keys))
-    found = _put(bucket, catalogue, unlisted)
-    if unlisted:
-        _put_compacted(catalogue, found.compacted, catalogue.visible_sources())
+    keys = _metas(listing)
+    found = _put(bucket, catalogue, _without(keys, _listed(BlockRecord, keys) | _listed(MetricBlockRecord, keys)))
+    if found.compacted:
+        sources = {(meta.folder, ulid) for meta, _ in found.compacted for ulid in meta.sources}
+        visible = catalogue.visible_sources()
+        whole = {ulid for folder, ulid in sources if ulid in visible and bucket.exists(f"{folder}/{ulid}/{META_FILE}")}
+        _put_compacted(catalogue, found.compacted, whole)
+    if found.folders:
         reopen_all_deletions()
-    return RebuildResult(len(found.profiles) + len(found.metrics), (), tuple(found.left_out))
+    return RebuildResult(len(found.folders), (), tuple(found.left_out), tuple(found.folders))
 
 
-def _metas(bucket: Bucket) -> list[str]:
-    return [key for key in bucket.list("") if key.endswith(f"/{META_FILE}")]
+def update_blocks(bucket: Bucket, catalogue: OrmCatalogue, folders: Collection[str]) -> RebuildResult | None:
+    """Make the rows of the blocks in these folders match the bucket. Raises BucketError and django.db.DatabaseError.
+
+    Returns None, and changes nothing, if a block is gone that the catalogue has not marked for deletion. Other blocks
+    have then replaced it, and only a full rebuild is certain to find them all.
+    """
+    expired = []
+    for folder in folders:
+        ulid = folder.rpartition("/")[2]
+        row = BlockRecord.objects.filter(ulid=ulid).first() or MetricBlockRecord.objects.filter(ulid=ulid).first()
+        must_exist = row is None or row.state in (BlockState.KEPT, BlockState.MARKED)
+        if must_exist and not bucket.exists(f"{folder}/{META_FILE}"):
+            if row is None or row.state == BlockState.KEPT:
+                return None
+            expired.append(row)
+    for row in expired:
+        row.delete()
+    result = add_unlisted(bucket, catalogue, [f"{folder}/{META_FILE}" for folder in sorted(folders)])
+    return replace(result, removed=tuple(row.ulid for row in expired))
+
+
+def _metas(keys: Iterable[str]) -> list[str]:
+    return [key for key in keys if key.endswith(f"/{META_FILE}")]
 
 
 def _ulid_of(key: str) -> str:
@@ -137,6 +168,8 @@ def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _Bucke
     waiting: list[tuple[BlockMeta, str]] = []
     for key in keys:
         read = _read(bucket, key)
+        if isinstance(read, BlockMeta):
+            found.folders.append(f"{read.folder}/{read.ulid}")
         if isinstance(read, BlockMeta) and read.is_of_samples:
             add_metric_blocks([(read, read.folder)])
             found.metrics.add(read.ulid)

@@ -1,22 +1,24 @@
-"""Maintains the list of damaged blocks: adds blocks with missing files, and removes blocks that have been repaired."""
+"""Maintains the list of damaged blocks: verifies the suspected ones, and removes those that have been repaired."""
 
 from __future__ import annotations
 
 import tempfile
-from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 import redis
 
-from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
-from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
-from ingest.adapters.catalogue.unreadable_blocks import clear_unreadable, note_unreadable, readable_rows, unreadable
+from ingest.adapters.catalogue.unreadable_blocks import (
+    add_block,
+    clear_unreadable,
+    note_unreadable,
+    readable_rows,
+    unreadable,
+)
 from ingest.maintenance.compaction.plan import JobState
-from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.verification.check_block import check_block
-from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord
+from ingest.models import CompactionJob
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
@@ -68,7 +70,7 @@ class DamageMonitor:
                 note_unreadable(self._client, [f"{block.name} {reason}"])  # refresh the entry's TTL
             else:
                 if is_unlisted:
-                    add_unlisted(self._bucket, OrmCatalogue())
+                    add_block(self._bucket, block.folder)
                 repaired = [job for job, sources in _quarantined_jobs().items() if sources == [block.ulid]]
                 CompactionJob.objects.filter(id__in=repaired, state=JobState.ASIDE).delete()  # to be planned again
                 clear_unreadable(self._client, block.ulid)
@@ -79,35 +81,6 @@ class DamageMonitor:
                 note_unreadable(self._client, [f"{row.ulid} {reason}"])
         self._checked_jobs = set(jobs)
         return bool(damaged)
-
-    def scan(self) -> None:
-        """Find and report damaged blocks.
-
-        A block is reported if some of its files are missing, or if a damaged ``meta.json`` keeps it out of the
-        catalogue.
-
-        Lists the bucket once, and downloads only the blocks that appear to be damaged.
-        """
-        names: dict[str, set[str]] = defaultdict(set)
-        for key in self._bucket.list(""):
-            folder, _, name = key.rpartition("/")
-            names[folder].add(name)
-        notes = []
-        profiles = BlockRecord.objects.values_list("prefix", "ulid", "state", "objects_count")
-        metrics = MetricBlockRecord.objects.values_list("prefix", "ulid", "state")
-        for prefix, ulid, state, objects in [*profiles, *((*row, 2) for row in metrics)]:
-            found = names.pop(f"{prefix}/{ulid}", ())
-            if state == BlockState.KEPT and len(found) < objects and (reason := self._verify(f"{prefix}/{ulid}")[0]):
-                notes.append(f"{ulid} {reason}")
-        for folder in (folder for folder, found in names.items() if META_FILE in found):
-            try:
-                self._meta(folder)
-            except ObjectNotFoundError:
-                continue
-            except BlockDamagedError as error:
-                notes.append(f"{folder} {error}")
-        if notes:
-            note_unreadable(self._client, notes)
 
     def _meta(self, folder: str) -> BlockMeta:
         return BlockMeta.from_json(self._bucket.get(f"{folder}/{META_FILE}"), folder.rpartition("/")[2])

@@ -5,25 +5,31 @@ All functions can raise django.db.DatabaseError. Functions with a bucket argumen
 
 from __future__ import annotations
 
+import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import Final
 
 import msgspec
+import structlog
 from django.contrib.auth import get_user_model
 from django.core.files.storage import storages
-from django.db import DatabaseError, connection
+from django.db import DatabaseError, connection, transaction
 from django.db.models import F
 
+from ingest.adapters.catalogue.change_journal import write_entry
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.db.database import database
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
 from ingest.operations.identity import IDENTITY_KEY, RECOVERING, BucketIdentity, DatabaseIdentity, Mismatch, Pairing
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError, ThrottledError
+
+log = structlog.get_logger(__name__)
 
 _ROW_ID: Final = 1
 _DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import time: building a decoder is not thread-safe
@@ -31,6 +37,9 @@ _DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import time: buildi
 _SAMPLED_BLOCKS: Final = 10
 #: Writes of the identity per change. If the number still advances after these, other processes are writing it.
 _MAX_WRITES: Final = 3
+#: Google Cloud Storage and Cloudflare R2 accept one write per second to a key.
+_THROTTLED_SECONDS: Final = 1.1
+_THROTTLED_RETRIES: Final = 3
 
 
 def read_pairing(bucket: Bucket) -> Pairing:
@@ -90,7 +99,7 @@ def new_id() -> str:
 
 def update_database_identity(**changes: object) -> None:
     """Update columns of the database's identity row. If the row does not exist, first create it with a new id."""
-    InstallationRecord.objects.get_or_create(id=_ROW_ID, defaults={"database_id": new_id()})
+    InstallationRecord.objects.only("id").get_or_create(id=_ROW_ID, defaults={"database_id": new_id()})
     if changes:
         InstallationRecord.objects.update(**changes)
 
@@ -100,17 +109,48 @@ def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
     bucket.put(IDENTITY_KEY, msgspec.json.encode(identity))
 
 
-def record_change(bucket: Bucket) -> None:
+def record_change(bucket: Bucket, folders: Collection[str] | None = ()) -> None:
     """Advance the sequence number after a commit, so that a copy of the database without that commit is outdated.
 
-    Does nothing unless this is the bucket's current database. Any number of processes may call this concurrently.
+    ``folders`` are the blocks and roll-ups that the change adds or deletes, or None if they are unknown. Does nothing
+    unless this is the bucket's current database. Any number of processes may call this concurrently.
     """
-    pairing = read_pairing(bucket)
+    if _advance(bucket, folders) is not None:
+        _retry_throttled(lambda: _publish_sequence(bucket))
+
+
+def record_change_or_defer(bucket: Bucket, folders: Collection[str] | None) -> None:
+    """Like :func:`record_change`, but raises no BucketError. A worker completes the record within a tick."""
+    with _logging_failure():
+        if (pairing := _advance(bucket, folders)) is not None:
+            _publish_sequence(bucket, pairing)
+
+
+def mark_unrecorded_change() -> None:
+    """Have a worker advance the sequence number, for a change of unknown folders."""
+    InstallationRecord.objects.update(has_unrecorded_change=True)
+
+
+def record_deferred_changes(bucket: Bucket, pairing: Pairing) -> None:
+    """Complete the records that other processes could not write. Makes no request if there are none.
+
+    Raises no BucketError.
+    """
+    if pairing.bucket is None or not pairing.may_advance:
+        return
+    if InstallationRecord.objects.filter(has_unrecorded_change=True).exists():
+        record_change_or_defer(bucket, None)
+    elif pairing.database.sequence > pairing.bucket.sequence:
+        with _logging_failure():
+            _publish_sequence(bucket)
+
+
+def _publish_sequence(bucket: Bucket, pairing: Pairing | None = None) -> None:
+    """Copy the database's sequence number to the bucket, if that is higher and this is the bucket's database."""
+    pairing = pairing or read_pairing(bucket)
     if pairing.bucket is None or not pairing.may_advance:
         return
     written = pairing.bucket.sequence
-    # The filter matches nothing if the database has gone back in time since the pairing was read.
-    InstallationRecord.objects.filter(sequence__gte=written).update(sequence=F("sequence") + 1)
     # A slow write may replace another process's higher number, so the number is read again after each write.
     for _ in range(_MAX_WRITES):
         sequence = database_identity().sequence
@@ -123,13 +163,17 @@ def record_change(bucket: Bucket) -> None:
 def begin_recovery(outdated: DatabaseIdentity) -> bool:
     """Mark the database as being recovered. Return False if another process has recovered it meanwhile."""
     update_database_identity()
-    return bool(InstallationRecord.objects.filter(sequence__lte=outdated.sequence).update(sequence=RECOVERING))
+    rows = InstallationRecord.objects.filter(sequence__lte=outdated.sequence)
+    return bool(rows.update(sequence=outdated.recovering_sequence))
 
 
 def finish_recovery(sequence: int, has_stale_retention: bool) -> None:
-    """Give a recovered database the bucket's sequence number, unless another process has finished first."""
-    InstallationRecord.objects.filter(sequence=RECOVERING).update(
-        sequence=sequence, has_stale_retention=has_stale_retention
+    """Give a recovered database the bucket's sequence number, unless another process has finished first.
+
+    The uploads during the recovery took no numbers, so the journal does not have them.
+    """
+    InstallationRecord.objects.filter(sequence__lte=RECOVERING).update(
+        sequence=sequence, has_stale_retention=has_stale_retention, has_unrecorded_change=True
     )
 
 
@@ -142,10 +186,11 @@ def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
     """
     update_database_identity(sequence=F("sequence") + 1)
     own = database_identity()
-    bucket_id = bucket_id or own.bucket_id or own.database_id
-    write_bucket_identity(bucket, BucketIdentity(bucket_id, own.database_id, own.sequence))
-    if own.bucket_id != bucket_id:
-        update_database_identity(bucket_id=bucket_id)
+    identity = BucketIdentity(bucket_id or own.bucket_id or own.database_id, own.database_id, own.sequence)
+    _retry_throttled(lambda: write_bucket_identity(bucket, identity))
+    if own.bucket_id != identity.bucket_id:
+        update_database_identity(bucket_id=identity.bucket_id)
+    write_entry(bucket, own.sequence, None)  # the slot may have an entry from before a restore
 
 
 def worker_variables() -> Sequence[str]:
@@ -174,6 +219,46 @@ class _MountedBucket(LocalBucket):
             # a worker may have paired the database and the bucket in the meantime
             if is_paired and not self.exists(IDENTITY_KEY):
                 raise BucketError(Mismatch.BUCKET_MISSING.message, transient=True)
+
+
+def _advance(bucket: Bucket, folders: Collection[str] | None) -> Pairing | None:
+    """Increment the database's number and write the journal. Return the previous pairing, or None if it must not."""
+    try:
+        pairing = read_pairing(bucket)
+    except BucketError:
+        mark_unrecorded_change()
+        raise
+    if pairing.bucket is None or not pairing.may_advance:
+        return None
+    # An entry without folders stands for all changes so far.
+    cleared = {"has_unrecorded_change": False} if folders is None else {}
+    # The filter matches nothing if the database has gone back in time since the pairing was read.
+    current = InstallationRecord.objects.filter(sequence__gte=pairing.bucket.sequence)
+    with transaction.atomic():
+        if not current.update(sequence=F("sequence") + 1, **cleared):
+            return None
+        sequence = database_identity().sequence
+    with _logging_failure():  # without the entry, a recovery across this number lists the whole bucket
+        write_entry(bucket, sequence, folders)
+    return pairing
+
+
+@contextmanager
+def _logging_failure() -> Iterator[None]:
+    try:
+        yield
+    except ThrottledError as error:
+        log.debug("bucket_metadata_not_written", error=str(error))
+    except BucketError as error:  # the bucket may be full, or a policy may confine ingesters to the tenants' folders
+        log.warning("bucket_metadata_not_written", error=str(error))
+
+
+def _retry_throttled(write: Callable[[], None]) -> None:
+    for _ in range(_THROTTLED_RETRIES):
+        with suppress(ThrottledError):
+            return write()
+        time.sleep(_THROTTLED_SECONDS)
+    return write()
 
 
 def _decode(content: bytes) -> BucketIdentity:

@@ -21,7 +21,7 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.maintenance.retention.plan import BlockState
-from ingest.models import BlockRecord
+from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef
@@ -86,7 +86,7 @@ class OrmCatalogue(GuardedReader):
 
     def visible_sources(self) -> set[str]:
         """Return the ULIDs of the level-1 blocks that are visible to queries."""
-        return set(BlockRecord.objects.filter(level=1, state=BlockState.KEPT).values_list("ulid", flat=True))
+        return set(BlockRecord.objects.filter(level=1, state=BlockState.KEPT).order_by().values_list("ulid", flat=True))
 
     def remove(self, ulid: str) -> None:
         """Delete a block's row, which hides the block from queries."""
@@ -158,6 +158,19 @@ def _reading() -> Iterator[None]:
         yield
     except DatabaseError as error:
         raise UnavailableError(f"The catalogue of blocks cannot be read: {error}") from error
+
+
+def tenants_of(records: type[BlockRecord] | type[MetricBlockRecord]) -> list[str]:
+    """Return the tenants that have rows, with one index lookup each. DISTINCT would read every row."""
+    table = records._meta.db_table
+    rows = rows_of(f"""
+        WITH RECURSIVE tenants (name) AS (
+            SELECT min(tenant) FROM {table}
+            UNION ALL SELECT (SELECT min(tenant) FROM {table} WHERE tenant > name) FROM tenants WHERE name IS NOT NULL
+        )
+        SELECT name FROM tenants WHERE name IS NOT NULL
+    """)
+    return [name for (name,) in rows]
 
 
 def block_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:

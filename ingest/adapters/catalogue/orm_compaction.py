@@ -24,6 +24,7 @@ from ingest.adapters.catalogue.deletion_watermarks import (
 from ingest.adapters.catalogue.orm_catalogue import block_columns
 from ingest.adapters.catalogue.orm_metrics import metric_columns
 from ingest.adapters.catalogue.orm_rollups import stale_rollups, swap_rollups
+from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
 from ingest.maintenance.compaction.plan import CompactionCandidate, JobState, PlannedJob, turn_ns
@@ -34,7 +35,7 @@ from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, Profile
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
-from ingest.time_units import NS_PER_DAY, NS_PER_MS
+from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
 
 #: How long a job's lease lasts after the worker's last heartbeat. The lease plus one worker tick is at most a minute,
 #: so another worker takes over within that time.
@@ -62,6 +63,10 @@ class OrmCompaction:
     _records: type[BlockRecord] | type[MetricBlockRecord] = BlockRecord
     _of_metrics = False
 
+    def __init__(self, scope: Sequence[range] = (ALL_DAYS,)) -> None:
+        """Planning considers the blocks of the days in ``scope``, which must include those of uncompacted blocks."""
+        self._scope = scope
+
     def now_ns(self) -> int:
         """Return the database's current time."""
         with database(CompactionDatabaseError):
@@ -88,7 +93,7 @@ class OrmCompaction:
     def tenants(self) -> Sequence[str]:
         """Return the sorted names of the tenants that have blocks below the last compaction level."""
         with database(CompactionDatabaseError):
-            rows = self._visible().filter(level__lt=_LAST_LEVEL).order_by("tenant")
+            rows = self._visible().filter(ends_in(self._scope), level__lt=_LAST_LEVEL).order_by("tenant")
             return list(rows.values_list("tenant", flat=True).distinct())
 
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
@@ -98,7 +103,8 @@ class OrmCompaction:
         """
         with database(CompactionDatabaseError):
             quarantined, busy = _in_jobs(tenant)
-            rows = self._visible().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
+            in_scope = self._visible().filter(ends_in(self._scope), tenant=tenant)
+            rows = in_scope.order_by("-max_time_ns").values_list(*_CANDIDATE)
             found = [CompactionCandidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
             if found:
                 since_ns = min(block.min_time_ns for block in found) // NS_PER_DAY * NS_PER_DAY
@@ -139,8 +145,9 @@ class OrmCompaction:
             return {}
         found = {}
         with database(CompactionDatabaseError):
-            for tenant in stale_rollups().order_by("tenant").values_list("tenant", flat=True).distinct():
-                stale = stale_rollups().filter(tenant=tenant).order_by("min_time_ns")[:_MAX_BLOCKS]
+            every = stale_rollups(self._scope)
+            for tenant in every.order_by("tenant").values_list("tenant", flat=True).distinct():
+                stale = every.filter(tenant=tenant).order_by("min_time_ns")[:_MAX_BLOCKS]
                 rollups = {row.ulid: row for row in stale}
                 quarantined, busy = _in_jobs(tenant)
                 blocks = self._visible().filter(ulid__in=rollups.keys() - quarantined).values_list(*_CANDIDATE)

@@ -13,6 +13,7 @@ from ingest.adapters.catalogue.deletion_watermarks import (
     unapplied,
 )
 from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
@@ -120,8 +121,10 @@ def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySe
     return rows.filter(tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns)
 
 
-def stale_rollups() -> QuerySet:
+def stale_rollups(days: Sequence[range]) -> QuerySet:
     """Return the visible roll-ups that must be computed again from their blocks.
+
+    Only those of ``days`` are examined, unless some roll-up is outdated.
 
     A roll-up is outdated if an earlier version weighted its gauges, if it is damaged, or if its row was recovered from
     the bucket. A recovered block may be visible beside the blocks that it had replaced, so the roll-ups that overlap an
@@ -130,9 +133,8 @@ def stale_rollups() -> QuerySet:
     The time weights of gauges are also stale if they ignore the profiles of another roll-up that overlaps in time.
     Roll-ups from the same compaction job do not make each other stale, because they became visible together.
     """
-    visible = RollupRecord.objects.filter(
-        state=BlockState.KEPT, ulid__in=BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid")
-    )
+    has_block = Exists(BlockRecord.objects.filter(ulid=OuterRef("ulid"), state=BlockState.KEPT))
+    visible = RollupRecord.objects.filter(has_block, state=BlockState.KEPT)
     overlapping = visible.filter(
         tenant=OuterRef("tenant"),
         max_time_ns__gte=OuterRef("min_time_ns"),
@@ -143,8 +145,8 @@ def stale_rollups() -> QuerySet:
     is_outdated, has_gauges = Q(gauge_version__lt=GAUGE_VERSION), Q(gauge_version__isnull=False)
     is_stale = has_gauges & Exists(overlapping.filter(has_gauges))
     if visible.filter(is_outdated).exists():  # rare, and costs a subquery per roll-up
-        is_stale |= is_outdated | Exists(overlapping.filter(is_outdated))
-    return visible.filter(is_stale)
+        return visible.filter(is_stale | is_outdated | Exists(overlapping.filter(is_outdated)))
+    return visible.filter(ends_in(days), is_stale)
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:

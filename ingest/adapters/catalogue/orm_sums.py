@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
-from django.db.models import Sum
+from django.db.models import QuerySet, Sum
 
 from ingest.adapters.catalogue.deletion_records import positioned_deletions
 from ingest.adapters.catalogue.deletion_watermarks import (
     unapplied,
 )
+from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
@@ -20,7 +21,7 @@ from ingest.maintenance.sums.service import StoredDay
 from ingest.models import BlockRecord, SumRecord
 from ingest.querier.types import UnavailableError
 from ingest.storage.sums.manifest import BlockSpan, Manifest
-from ingest.time_units import NS_PER_MS
+from ingest.time_units import ALL_DAYS, NS_PER_MS
 
 _MANIFESTS = f"SELECT day, manifest FROM {SumRecord._meta.db_table} WHERE tenant = %s AND day >= %s AND day < %s"
 _BLOCKS = f"""
@@ -56,15 +57,20 @@ class OrmSums(GuardedReader):
         with database(UnavailableError):
             SumRecord.objects.filter(tenant=tenant, day__in=days, is_suspect=False).update(is_suspect=True)
 
-    def tenants(self) -> Sequence[str]:
-        sizes = BlockRecord.objects.filter(state=BlockState.KEPT).order_by().values("tenant").annotate(all=Sum("rows"))
+    def tenants(self, days: range) -> Sequence[str]:
+        blocks = BlockRecord.objects.filter(ends_in([days]), state=BlockState.KEPT)
+        large = blocks.order_by().values("tenant").annotate(all=Sum("rows")).filter(all__gte=plan.MIN_ROWS)
         with database(UnavailableError):
-            large = sizes.filter(all__gte=plan.MIN_ROWS).values_list("tenant", flat=True)
-            return sorted({*large, *SumRecord.objects.values_list("tenant", flat=True).distinct()})
+            summed = _records_of(days).values_list("tenant", flat=True).distinct()
+            return sorted({*large.values_list("tenant", flat=True), *summed})
 
-    def days(self, tenant: str) -> Mapping[int, StoredDay]:
+    def summed_days(self) -> Collection[tuple[str, int]]:
         with database(UnavailableError):
-            return {row.day: _stored(row) for row in SumRecord.objects.filter(tenant=tenant)}
+            return list(SumRecord.objects.values_list("tenant", "day"))
+
+    def days(self, tenant: str, days: range = ALL_DAYS) -> Mapping[int, StoredDay]:
+        with database(UnavailableError):
+            return {row.day: _stored(row) for row in _records_of(days).filter(tenant=tenant)}
 
     def try_lease(self, tenant: str, day: int, until_ms: int) -> StoredDay | None:
         rows, now_ms = SumRecord.objects.filter(tenant=tenant, day=day), self.now_ns() // NS_PER_MS
@@ -81,6 +87,10 @@ class OrmSums(GuardedReader):
                 rows.delete()
             else:
                 rows.update(**stored._asdict() | {"manifest": msgspec.msgpack.encode(stored.manifest)})
+
+
+def _records_of(days: range) -> QuerySet[SumRecord]:
+    return SumRecord.objects.filter(day__gte=days.start, day__lt=days.stop)
 
 
 def _stored(row: SumRecord) -> StoredDay:

@@ -47,9 +47,10 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
     recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
     current = _current()
     revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
-    if revoked - recorded.revoked:
+    grants = _Grants(current.granted, revoked)
+    if grants != recorded:
         record_change(bucket)  # so that an older copy of the database is recovered at startup
-    _replace(bucket, recorded, _Grants(current.granted, revoked))
+    _replace(bucket, recorded, grants)
 
 
 def write_revocations_on_commit() -> None:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from django.db.models import QuerySet
+
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.maintenance.compaction.rollups import rollups_folder
 from ingest.maintenance.retention.plan import BlockState
@@ -9,12 +13,13 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.storage.files.fs import unescape_component
 from ingest.storage.files.object_file import ObjectFile
 from ingest.storage.rollups.reader import Owner, RollupDamagedError, read_owner
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 
-def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
+def rebuild_rollups(bucket: Bucket, listing: Iterable[str] | None = None) -> tuple[str, ...]:
     """Add missing roll-up rows, and remove the rows of roll-ups that no longer exist in the bucket.
 
     Returns one message per unreadable roll-up. Raises BucketError and django.db.DatabaseError.
@@ -24,36 +29,57 @@ def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
 
     This function can run while workers are active. That is safe because a worker first adds a roll-up's row, then
     uploads the roll-up, and only then makes the row visible.
+
+    `listing` has the bucket's keys, if the caller has listed them.
     """
-    everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
-    keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))
+    keys = {key for key in (bucket.list("") if listing is None else listing) if key.endswith(f"/{FUNCTIONS_1H}")}
     known = set(RollupRecord.objects.values_list("ulid", flat=True))
-    left_out = []
-    for key in keys:
-        prefix, _, ulid = key.removesuffix(f"/{FUNCTIONS_1H}").rpartition("/")
-        if ulid in known:
-            continue
-        try:
-            size_bytes = bucket.size(key)
-            owner = read_owner(ObjectFile(bucket, key, size_bytes))
-            flamegraphs = block_key(prefix, ulid, FLAMEGRAPHS_1H)
-            flamegraphs_bytes = bucket.size(flamegraphs) if flamegraphs in everything else 0
-        except ObjectNotFoundError:
-            continue
-        except RollupDamagedError as error:
-            left_out.append(f"{key}: {error}")
-            continue
-        if prefix == rollups_folder(owner.tenant):
-            _add(ulid, prefix, owner, size_bytes, flamegraphs_bytes)
+    folders = (key.removesuffix(f"/{FUNCTIONS_1H}") for key in sorted(keys))
+    problems = [_recover(bucket, folder) for folder in folders if folder.rpartition("/")[2] not in known]
+    _remove_lost(bucket, RollupRecord.objects.all(), keys)
+    return tuple(filter(None, problems))
+
+
+def update_rollups(bucket: Bucket, folders: Iterable[str]) -> tuple[str, ...]:
+    """Like :func:`rebuild_rollups`, for the roll-ups in these folders, which need not exist."""
+    problems = []
+    for folder in folders:
+        rows = RollupRecord.objects.filter(ulid=folder.rpartition("/")[2])
+        if rows.exists():
+            _remove_lost(bucket, rows, set())
         else:
-            left_out.append(f"{key}: is in the folder of another tenant")
-    _remove_lost(bucket, set(keys))
-    return tuple(left_out)
+            problems.append(_recover(bucket, folder))
+    return tuple(filter(None, problems))
+
+
+def rollup_folder_of(folder: str) -> str:
+    """Return the folder of a block's roll-up. The folder of a roll-up is returned as it is."""
+    return f"{rollups_folder(unescape_component(folder.partition('/')[0]))}/{folder.rpartition('/')[2]}"
+
+
+def _recover(bucket: Bucket, folder: str) -> str:
+    """Add the row of a roll-up, if the bucket has it. Return why it is unusable, or an empty string."""
+    key, (prefix, _, ulid) = f"{folder}/{FUNCTIONS_1H}", folder.rpartition("/")
+    try:
+        size_bytes = bucket.size(key)
+        owner = read_owner(ObjectFile(bucket, key, size_bytes))
+    except ObjectNotFoundError:
+        return ""
+    except RollupDamagedError as error:
+        return f"{key}: {error}"
+    if prefix != rollups_folder(owner.tenant):
+        return f"{key}: is in the folder of another tenant"
+    try:
+        flamegraphs_bytes = bucket.size(block_key(prefix, ulid, FLAMEGRAPHS_1H))
+    except ObjectNotFoundError:
+        flamegraphs_bytes = 0
+    _add(ulid, prefix, owner, size_bytes, flamegraphs_bytes)
+    return ""
 
 
 def _add(ulid: str, prefix: str, owner: Owner, size_bytes: int, flamegraphs_bytes: int) -> None:
     is_superseded = BlockRecord.objects.filter(ulid=ulid, is_superseded=True).exists()
-    RollupRecord.objects.create(
+    row = RollupRecord(
         ulid=ulid,
         tenant=owner.tenant,
         prefix=prefix,
@@ -65,10 +91,11 @@ def _add(ulid: str, prefix: str, owner: Owner, size_bytes: int, flamegraphs_byte
         state_since_ms=database_now_ns() // 1_000_000,
         is_superseded=is_superseded,
     )
+    RollupRecord.objects.bulk_create([row], ignore_conflicts=True)  # several workers may recover the database
 
 
-def _remove_lost(bucket: Bucket, found: set[str]) -> None:
-    for row in RollupRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED]):
+def _remove_lost(bucket: Bucket, rows: QuerySet[RollupRecord], found: set[str]) -> None:
+    for row in rows.filter(state__in=[BlockState.KEPT, BlockState.MARKED]):
         key = block_key(row.prefix, row.ulid, FUNCTIONS_1H)
         if key not in found and not bucket.exists(key):
             row.delete()

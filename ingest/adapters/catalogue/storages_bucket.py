@@ -15,7 +15,7 @@ from django.core.files.base import ContentFile, File
 from django.core.files.storage import FileSystemStorage, Storage, storages
 
 from ingest.storage.files.bucket import Bucket, LocalBucket, check_key
-from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError, ThrottledError
 
 log = structlog.get_logger(__name__)
 
@@ -28,8 +28,6 @@ COPY_BYTES = 1 << 20
 #: The errors with which backends report a missing object. An object also counts as missing if its key names a folder,
 #: or if a parent in its path is a file.
 _MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
-#: Retryable 4xx statuses: request timeout and rate limiting.
-_TRANSIENT_STATUSES = frozenset({408, 429})
 
 
 class StorageBucket(Bucket):
@@ -152,6 +150,8 @@ class StorageBucket(Bucket):
                 raise ObjectNotFoundError(key) from error
             if _status(error) == HTTPStatus.FORBIDDEN:
                 raise AccessDeniedError(f"{key!r}: {error}") from error
+            if _status(error) in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE):
+                raise ThrottledError(f"{key!r}: {error}") from error
             raise BucketError(f"{key!r}: {error}", transient=_is_transient(error)) from error
 
 
@@ -167,7 +167,7 @@ def _is_transient(error: Exception) -> bool:
     if isinstance(error, PermissionError):
         return False
     status = _status(error)
-    return not 400 <= status < 500 or status in _TRANSIENT_STATUSES
+    return not 400 <= status < 500 or status == HTTPStatus.REQUEST_TIMEOUT
 
 
 def blocks_bucket() -> Bucket:

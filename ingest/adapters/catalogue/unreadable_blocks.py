@@ -15,6 +15,7 @@ import redis
 from django.conf import settings
 
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
+from ingest.adapters.catalogue.identity_records import record_change_or_defer
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.redis.keys import UNREADABLE_KEY
 from ingest.maintenance.retention.plan import BlockState
@@ -76,6 +77,7 @@ def quarantine(bucket: Bucket, ulid: str) -> bool:
         if row is not None:
             _rename(bucket, f"{row.prefix}/{ulid}", META_FILE, QUARANTINE_FILE)
             row.delete()
+            record_change_or_defer(bucket, [f"{row.prefix}/{ulid}"])
             return True
     key = next((key for key in bucket.list("") if key.endswith(f"/{ulid}/{META_FILE}")), None)
     if key is not None:
@@ -90,8 +92,14 @@ def put_back(bucket: Bucket, ulid: str) -> bool:
     if key is None:
         return False
     _rename(bucket, key.rpartition("/")[0], QUARANTINE_FILE, META_FILE)
-    add_unlisted(bucket, OrmCatalogue())
+    add_block(bucket, key.rpartition("/")[0])
     return True
+
+
+def add_block(bucket: Bucket, folder: str) -> None:
+    """Add a repaired block to the catalogue, unless it has a row. Raises BucketError and DatabaseError."""
+    if added := add_unlisted(bucket, OrmCatalogue(), [f"{folder}/{META_FILE}"]).added:
+        record_change_or_defer(bucket, added)
 
 
 def _rename(bucket: Bucket, folder: str, old: str, new: str) -> None:

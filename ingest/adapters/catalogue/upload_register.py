@@ -4,17 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import structlog
-
-from ingest.adapters.catalogue.identity_records import record_change
+from ingest.adapters.catalogue.identity_records import record_change_or_defer
 from ingest.adapters.catalogue.orm_catalogue import CatalogueUnavailableError, OrmCatalogue
 from ingest.adapters.db.database import database
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.storage.block.shipper import Meta
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import BucketError
-
-log = structlog.get_logger(__name__)
 
 
 class UploadRegister:
@@ -32,17 +27,8 @@ class UploadRegister:
         self._catalogue.add_all(blocks)
         ulids = {meta["ulid"] for meta, _ in blocks}
         with database(CatalogueUnavailableError):
-            self._record_change()
+            record_change_or_defer(self._bucket, [f"{prefix}/{meta['ulid']}" for meta, prefix in blocks])
             # A failover between the two steps would have left the number without the rows.
             listed = sum(records.objects.filter(ulid__in=ulids).count() for records in (BlockRecord, MetricBlockRecord))
         if listed < len(ulids):
             raise CatalogueUnavailableError("the database lost the rows of blocks that were just added")
-
-    def _record_change(self) -> None:
-        try:
-            record_change(self._bucket)
-        except BucketError as error:
-            if error.transient:
-                raise
-            # A policy may confine ingesters to the tenants' folders. The next retention run advances the number.
-            log.warning("bucket_metadata_not_written", error=str(error))

@@ -33,6 +33,9 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:static-of:<digest>`` | string | empty; the static files of this version are stored | a day |
 | ``phlare:shut-down`` | set | ingesters that reported that they were shut down | a minute |
 | ``phlare:retention`` | string | the lease for deleting old blocks | half a minute |
+| ``phlare:audit:turn`` | string | empty; a worker is taking a step of the bucket's audit | two minutes at most |
+| ``phlare:audit:<sweep>`` | string | the last key that a sweep of the audit has compared | until the sweep ends |
+| ``phlare:audit:<sweep>:begun`` | string | empty; the sweep began within its period | an hour at most |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
 | ``phlare:told:<digest>`` | string | empty; the webhook was notified of this release | a month |
 | ``phlare:receivers`` | string | the workers' list of alert and release receivers | always |
@@ -60,6 +63,7 @@ TURNS_KEY = f"{_PREFIX}phlare:turns"
 FOREGROUND_KEY = f"{_PREFIX}phlare:foreground"
 TICK_KEY = f"{_PREFIX}phlare:tick"
 RETENTION_KEY = f"{_PREFIX}phlare:retention"
+AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"
 UNREADABLE_KEY = f"{_PREFIX}phlare:unreadable"
 NOTIFIED_PREFIX = f"{_PREFIX}phlare:told:"

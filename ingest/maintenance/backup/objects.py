@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from ingest.maintenance.backup.checksums import checksum, matches, verify_block
+from ingest.operations.identity import JOURNAL_FOLDER
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
@@ -121,6 +122,7 @@ class MirrorUpdate:
         is_readable = catalogue()
         for _ in range(_PASSES):
             folders = _by_folder(self._bucket.list(""))
+            folders.pop(JOURNAL_FOLDER, None)  # a restore rebuilds the whole catalogue
             for folder in filter(is_readable.get, is_readable):
                 folders.setdefault(folder, set())
             index = _merged(_run(partial(self._copy_folder, is_readable), list(folders.items()), progress))

@@ -58,6 +58,7 @@ class JobResult:
     reason: str = ""
     blocks: int = 0  #: number of output blocks
     size_bytes: int = 0  #: total size of the output blocks
+    folders: tuple[str, ...] = ()  #: of the output blocks, in the bucket
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +108,8 @@ class Compactor:
         try:
             with self._renewing_lease(claim), self._folder(claim) as folder:
                 self._replace(claim, folder, outputs)
-            return JobResult(claim, "done", "", len(outputs), sum(block.size_bytes for block in outputs))
+            folders = tuple(f"{block.folder}/{block.ulid}" for block in outputs)
+            return JobResult(claim, "done", "", len(outputs), sum(block.size_bytes for block in outputs), folders)
         except StaleJobError as error:
             self._catalogue.discard(outputs)
             self._catalogue.drop(claim)

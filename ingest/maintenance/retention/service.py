@@ -124,13 +124,16 @@ class Retention:
         folder_of: Callable[[str], str] = escape_component,
         uptime_ns: Callable[[], int] | None = None,
         derived_key: Callable[[str, str], str] | None = None,
+        before_deleting: Callable[[Sequence[str]], None] = lambda _: None,
     ) -> None:
         """Create the service. ``held_ns`` is the maximum time for which an ingester may retain a profile.
 
         For the delays, see :class:`StateDelays`. ``folder_of`` returns the bucket folder that contains a tenant's
         blocks. ``uptime_ns`` is a clock that cannot be set; without it, steps of ``wall_ns`` go unnoticed.
         ``derived_key`` takes a tenant and the ULID of a compacted block, and returns an object to delete with it.
+        ``before_deleting`` gets the folders of a tenant's blocks that the run is about to delete.
         """
+        self._before_deleting = before_deleting
         self._derived_key = derived_key
         self._folder_of_tenant = folder_of
         self._records = records
@@ -180,14 +183,16 @@ class Retention:
         steps = plan_retention(blocks, periods, now_ns, self._waits, since_step_ns)
         done.unmarked += self._move(steps, RetentionAction.UNMARK, now_ns)
         done.marked += self._move(steps, RetentionAction.MARK, now_ns)
+        if doomed := [due.block for due in steps if due.action is RetentionAction.DELETE]:
+            self._before_deleting([f"{block.prefix}/{block.ulid}" for block in doomed])
         deleted: list[CatalogueBlock] = []
         try:
-            for one in steps:
-                if one.action in (RetentionAction.DELETE, RetentionAction.FORGET):
+            for due in steps:
+                if due.action in (RetentionAction.DELETE, RetentionAction.FORGET):
                     if is_over():
                         done.is_cut_short = True
                         break
-                    if not self._remove(one, periods, now_ns, deleted, done):
+                    if not self._remove(due, periods, now_ns, deleted, done):
                         break
         finally:
             if deleted:

@@ -8,7 +8,8 @@ query reads the profiles and marks the day as suspect, and the day is verified.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from itertools import chain, zip_longest
@@ -21,7 +22,7 @@ from ingest.maintenance.sums.builder import DayBuilder
 from ingest.maintenance.sums.plan import DayUpdate, plan_update
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, Manifest, sums_folder
-from ingest.time_units import NS_PER_DAY, NS_PER_MS
+from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
@@ -30,7 +31,7 @@ LEASE_MS: Final = 15 * 60_000
 #: Replaced files stay for this long, for the queries that are reading them.
 GRACE_MS: Final = 60_000
 _KEY: Final = re.compile(r"([^/]+/sums/-?[0-9]+)/[0-9A-Z]{26}/[^/]+")
-_EVER: Final = -(2**63), 2**63 - 1
+_NEVER_NS: Final = -(2**63)
 
 
 class StoredDay(NamedTuple):
@@ -44,12 +45,15 @@ class SumRecords(Protocol):
 
     def now_ns(self) -> int: ...
 
-    def tenants(self) -> Sequence[str]:
-        """Return the tenants that have sums, or enough profiles for them."""
+    def tenants(self, days: range) -> Sequence[str]:
+        """Return the tenants that have sums in these days, or enough profiles for them."""
+
+    def summed_days(self) -> Collection[tuple[str, int]]:
+        """Return the tenant and the day of every record."""
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockSpan]: ...
 
-    def days(self, tenant: str) -> Mapping[int, StoredDay]: ...
+    def days(self, tenant: str, days: range) -> Mapping[int, StoredDay]: ...
 
     def try_lease(self, tenant: str, day: int, until_ms: int) -> StoredDay | None:
         """Lease a day and return it. Return None if its previous lease has not ended."""
@@ -68,9 +72,13 @@ class SumMaintenance:
     upload_ns: int  #: the longest time until a profile is in the bucket
     adds_hours: bool = True  #: otherwise stale sums are only removed
 
-    def run(self) -> int:
-        """Update each day that needs it once, and return their number. Tenants take turns."""
-        turns = zip_longest(*(self._due_days(tenant) for tenant in self.records.tenants()))
+    def run(self, scope: Sequence[range] = (ALL_DAYS,)) -> int:
+        """Update each day of ``scope`` that needs it once, and return their number. Tenants take turns."""
+        due: dict[str, list[tuple[str, int]]] = defaultdict(list)
+        for days in reversed(scope):
+            for tenant in self.records.tenants(days):
+                due[tenant] += self._due_days(tenant, days)
+        turns = zip_longest(*due.values())
         updated = 0
         for tenant, day in filter(None, chain.from_iterable(turns)):
             try:
@@ -80,21 +88,23 @@ class SumMaintenance:
                 log.exception("sums_not_updated", tenant=tenant, day=day)
         return updated
 
-    def delete_orphans(self) -> None:
-        """Delete the sums of days without a record, which a lost or restored database leaves behind."""
-        keys = list(filter(None, map(_KEY.fullmatch, self.bucket.list(""))))  # first: a record precedes its files
-        known = {sums_folder(tenant, day) for tenant in self.records.tenants() for day in self.records.days(tenant)}
+    def delete_orphans(self, listed: Iterable[str]) -> None:
+        """Delete those keys that are sums of days without a record, which a lost or restored database leaves behind."""
+        if not (keys := list(filter(None, map(_KEY.fullmatch, listed)))):  # first: a record precedes its files
+            return
+        known = {sums_folder(tenant, day) for tenant, day in self.records.summed_days()}
         for key in keys:
             if key[1] not in known:
                 self.bucket.delete(key[0])
 
-    def _due_days(self, tenant: str) -> list[tuple[str, int]]:
+    def _due_days(self, tenant: str, scope: range) -> list[tuple[str, int]]:
         try:
-            stored, index = self.records.days(tenant), HourIndex(self.records.blocks(tenant, *_EVER))
+            stored, index = self.records.days(tenant, scope), self._index(tenant, scope)
         except Exception:  # nor must one tenant
             log.exception("sums_not_planned", tenant=tenant)
             return []
-        days = dict.fromkeys((hour // HOURS_PER_DAY for hour in index.compacted), StoredDay()) | dict(stored)
+        with_blocks = (hour // HOURS_PER_DAY for hour in index.compacted)
+        days = {day: StoredDay() for day in with_blocks if day in scope} | dict(stored)
         now_ns = self.records.now_ns()
         return [
             (tenant, day)
@@ -102,8 +112,12 @@ class SumMaintenance:
             if lease_ms or is_suspect or self._plan(day, manifest, index, now_ns)
         ]
 
+    def _index(self, tenant: str, days: range) -> HourIndex:
+        """Return the blocks of these days and their neighbours, into which the windows of gauges reach."""
+        return HourIndex(self.records.blocks(tenant, (days.start - 1) * NS_PER_DAY, (days.stop + 1) * NS_PER_DAY))
+
     def _plan(self, day: int, manifest: Manifest, index: HourIndex, now_ns: int) -> DayUpdate:
-        return plan_update(day, manifest, index, now_ns - self.upload_ns if self.adds_hours else _EVER[0])
+        return plan_update(day, manifest, index, now_ns - self.upload_ns if self.adds_hours else _NEVER_NS)
 
     def _update(self, tenant: str, day: int, folder: Path) -> bool:
         now_ns = self.records.now_ns()
@@ -114,7 +128,7 @@ class SumMaintenance:
         for key in list(self.bucket.list(f"{sums_folder(tenant, day)}/")):
             if key.split("/")[-2] not in listed:
                 self.bucket.delete(key)
-        index = HourIndex(self.records.blocks(tenant, (day - 1) * NS_PER_DAY, (day + 2) * NS_PER_DAY))
+        index = self._index(tenant, range(day, day + 1))
         if not ((update := self._plan(day, stored.manifest, index, now_ns)) or stored.is_suspect):
             self.records.save(tenant, day, until_ms, StoredDay(stored.manifest))
             return False

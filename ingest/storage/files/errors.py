@@ -64,6 +64,13 @@ class AccessDeniedError(BucketError):
         super().__init__(message, transient=False)
 
 
+class ThrottledError(BucketError):
+    """The object store asks for fewer requests. Some accept only one write per second to a key."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, transient=True)
+
+
 class InvalidKeyError(BucketError):
     """The key is empty, absolute, or has a component that is empty or begins with a dot."""
 

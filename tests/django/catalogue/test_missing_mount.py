@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from django.db import connection
 
-from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.identity_records import read_pairing, record_change_or_defer, upload_bucket
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application import installation
 from ingest.jobs.storage import StorageMaintenance
@@ -17,7 +17,11 @@ from ingest.operations.identity import Mismatch
 pytestmark = pytest.mark.django_db
 
 
-@pytest.mark.parametrize("operation", [StorageMaintenance.prepare_retention, StorageMaintenance.check])
+def record_upload(_: StorageMaintenance) -> None:
+    record_change_or_defer(upload_bucket(), ())
+
+
+@pytest.mark.parametrize("operation", [record_upload, StorageMaintenance.check])
 def test_a_volume_that_is_lost_after_its_identity_was_read(settings: Any, tmp_path: Path, operation: Any) -> None:
     mount_point, volume = tmp_path / "bucket", tmp_path / "volume"
     blocks = {**settings.STORAGES["blocks"], "OPTIONS": {"location": str(mount_point)}}

@@ -97,11 +97,11 @@ def test_missing_rows_are_added_and_nothing_else_is_read(monkeypatch: pytest.Mon
     BlockRecord.objects.filter(ulid=meta(8).ulid).update(state=BlockState.GONE)
     read: list[str] = []
     monkeypatch.setattr(bucket, "get", lambda key: read.append(key) or bucket.objects[key])
-    assert add_unlisted(bucket, OrmCatalogue()) == RebuildResult(2, (), ())
+    assert add_unlisted(bucket, OrmCatalogue(), bucket.list("")) == RebuildResult(2, (), ())
     assert read == [key_of(meta(7)), key_of(meta(300))]
     BlockRecord.objects.filter(ulid=meta(8).ulid).update(state=BlockState.KEPT)
     assert rows() == before
-    assert add_unlisted(bucket, OrmCatalogue()) == RebuildResult(0, (), ())
+    assert add_unlisted(bucket, OrmCatalogue(), bucket.list("")) == RebuildResult(0, (), ())
 
 
 def test_a_rebuild_of_a_correct_catalogue_changes_nothing() -> None:

@@ -57,7 +57,7 @@ def test_a_slow_write_does_not_leave_a_lower_number_in_the_bucket(ledger: Ledger
 
 
 def test_an_upload_fails_if_its_row_is_lost_before_the_number_advances(ledger: Ledger, monkeypatch) -> None:
-    monkeypatch.setattr(upload_register, "record_change", lambda _: ledger.deployment.roll_back())
+    monkeypatch.setattr(upload_register, "record_change_or_defer", lambda *_: ledger.deployment.roll_back())
     with pytest.raises(CatalogueUnavailableError):
         ledger.upload()
 
@@ -69,7 +69,7 @@ def test_an_unfinished_recovery_fails_queries_in_every_process_and_is_repeated(l
     ledger.upload()
     ledger.deployment.roll_back()
     with monkeypatch.context() as patch:
-        patch.setattr(installation, "rebuild_catalogue", fail)
+        patch.setattr(installation, "update_blocks", fail)
         with pytest.raises(BucketError):
             installation.synchronize()
     with pytest.raises(UnavailableError):

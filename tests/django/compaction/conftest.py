@@ -79,6 +79,7 @@ class Clocked(OrmCompaction):
     """Jobs on a clock that tests control."""
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
+        super().__init__()
         self._clock_ns = clock_ns
 
     def now_ns(self) -> int:

@@ -222,7 +222,7 @@ def test_sums_are_no_blocks_to_a_rebuilt_catalogue_or_an_older_worker(site: Site
     monkeypatch.setattr(network, "_read_blocks", lambda request: read(msgspec.structs.replace(request, sums=[])))
     assert site.check().keys() == site.check(GAUGES[0]).keys() == {"profiles"}
     SumRecord.objects.filter(day=MIDNIGHT_MS // DAY_MS).delete()
-    compaction.get_sum_maintenance().delete_orphans()
+    compaction.get_sum_maintenance().delete_orphans(blocks_bucket().list(""))
     assert [int(file.parts[-3]) for file in site.files("sums.json")] == [MIDNIGHT_MS // DAY_MS - 1]
 
 
