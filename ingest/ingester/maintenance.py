@@ -22,6 +22,7 @@ from ingest.ingester.checkpoint import CheckpointPlan
 from ingest.ingester.committer import Committer
 from ingest.ingester.head_log import HeadLog
 from ingest.ingester.store import IngesterStore
+from ingest.polling_thread import PollingThread
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import Meta, UploadStats, ship_block
 from ingest.storage.files.bucket import Bucket
@@ -76,9 +77,7 @@ class Maintenance:
         self._config = config
         self._on_shipped = on_shipped
         self._each = BlockThreadPool()
-        self._wake = threading.Event()
-        store.on_sealed_for_size = self._wake.set
-        self._closing = False
+        store.on_sealed_for_size = self.wake
         self._flush_requested = False
         self._failures = 0
         self._round_lock = threading.Lock()
@@ -89,24 +88,22 @@ class Maintenance:
         #: Whether the uploads of these tenants were the only failure of the last cycle.
         self.is_failure_confined = False
         self.last_error = ""
-        self._thread = threading.Thread(target=self._run, name="maintenance", daemon=True)
+        self._thread = PollingThread("maintenance", self._poll, config.interval_seconds)
 
     def start(self) -> None:
         """Start the thread."""
-        self._thread.start()
+        self._thread.start(after_seconds=self._config.interval_seconds)
 
     def wake(self, flush: bool = False) -> None:
         """Trigger a cycle now. With ``flush``, the cycle seals every head regardless of its age."""
         self._flush_requested |= flush
-        self._wake.set()
+        self._thread.wake()
 
     def close(self) -> None:
         """Stop the thread, after finishing the blocks that are being written or uploaded."""
-        self._closing = True
+        self._thread.stop()
         self._each.end_in(0)
-        self._wake.set()
-        if self._thread.is_alive():
-            self._thread.join()
+        self._thread.close()
         self._each.close()
 
     def flush_in_time(self) -> bool:
@@ -252,19 +249,9 @@ class Maintenance:
                 freed = before - head_log.log_bytes
                 log.info("checkpoint_written", log=head_log.name, checkpoint=plan.number, freed_bytes=freed)
 
-    def _run(self) -> None:
-        while True:
-            self._wake.wait(self._pause_seconds())
-            self._wake.clear()
-            if self._is_closing():
-                return
-            flush, self._flush_requested = self._flush_requested, False
-            self._failures = 0 if self.round(flush) else self._failures + 1
-
-    def _is_closing(self) -> bool:
-        return self._closing
-
-    def _pause_seconds(self) -> float:
+    def _poll(self) -> float:
+        flush, self._flush_requested = self._flush_requested, False
+        self._failures = 0 if self.round(flush) else self._failures + 1
         if not self._failures:
             return self._config.interval_seconds
         return float(min(FIRST_RETRY_SECONDS * 2 ** min(self._failures - 1, 20), self._config.retry_max_seconds))

@@ -17,7 +17,7 @@ from ingest.adapters.redis.keys import RECEIVER_PREFIX
 from ingest.application import receivers
 from ingest.application.health_status import get_health_watch
 from ingest.jobs import checks
-from ingest.operations.periodic import BackgroundRunner
+from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
 from ingest.text.urls import parse_address
@@ -36,21 +36,17 @@ def start_heartbeat() -> None:
     """Start this process's heartbeat thread."""
     logged_problem = ""
 
-    def run() -> float:
+    def poll() -> None:
         nonlocal logged_problem
         try:
             problem = _find_problem() or _send()
         except (UnavailableError, redis.RedisError) as error:
             problem = str(error)
-        except Exception:  # the runner would not run again
-            log.exception("round_failed", thread="heartbeat-url")
-            problem = logged_problem
         if problem and problem != logged_problem:
             log.warning("heartbeat_url_withheld", problem=problem)
         logged_problem = problem
-        return float(settings.INGEST.tick_seconds)
 
-    BackgroundRunner("heartbeat-url", run).start_round()
+    PollingThread("heartbeat-url", poll, settings.INGEST.tick_seconds).start()
 
 
 def _find_problem() -> str:

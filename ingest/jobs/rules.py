@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +34,7 @@ from ingest.alerting.rules.worker import LANES, Claims, RuleWorker
 from ingest.application import receivers, silences
 from ingest.application.rule_groups import evaluate_expression, shown_tenant
 from ingest.operations.periodic import PeriodicRunner
+from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import QueryError, Series
@@ -125,19 +125,20 @@ def _families(_period: int) -> Families:
 
 
 @singleton
-def repeat_alerts() -> threading.Thread:
-    """Start the thread that resends firing alerts to Alertmanagers, immediately and then periodically."""
+def repeat_alerts() -> PollingThread:
+    """Start the thread that resends firing alerts to Alertmanagers, immediately and then periodically.
 
-    def run() -> None:
-        for pause_seconds in START_PAUSES:
-            repeat(rule_records, _notifiers(), _about, is_start=True)
-            time.sleep(pause_seconds)
-        while True:
-            repeat(rule_records, _notifiers(), _about)
-            time.sleep(RESEND_CHECK_SECONDS)
+    It is no task, because alerts must not expire while Redis or beat is down.
+    """
+    start_pauses = iter(START_PAUSES)
+
+    def poll() -> float | None:
+        pause_seconds = next(start_pauses, None)
+        repeat(rule_records, _notifiers(), _about, is_start=pause_seconds is not None)
+        return pause_seconds
 
     _get_rules_started_seconds()  # start the grace period for buffered samples now, not at the first tick
-    thread = threading.Thread(target=run, name="repeat-alerts", daemon=True)
+    thread = PollingThread("repeat-alerts", poll, RESEND_CHECK_SECONDS)
     thread.start()
     return thread
 

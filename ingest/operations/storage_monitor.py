@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 
 import structlog
 
 from ingest.operations.facts import StorageFacts
 from ingest.operations.health import WAIT_SECONDS
+from ingest.polling_thread import PollingThread
 
 log = structlog.get_logger(__name__)
 
@@ -29,7 +29,8 @@ class StorageMonitor:
         self._period_seconds = period_seconds
         self._facts = StorageFacts()
         self._has_polled = threading.Event()
-        threading.Thread(target=self._run, name="storage", daemon=True).start()
+        self._thread = PollingThread("storage", self._refresh, WAIT_SECONDS)
+        self._thread.start()
 
     def facts(self) -> StorageFacts:
         """Return the last result. The first call waits for the first poll, at most ``WAIT_SECONDS``."""
@@ -37,14 +38,13 @@ class StorageMonitor:
         self._has_polled.set()
         return self._facts
 
-    def _run(self) -> None:
-        while True:
-            try:
-                self._facts = self._poll()
-            except Exception as error:  # a service is unavailable; that service's own health check reports the error
-                log.debug("storage_not_polled", error=str(error))
-            self._has_polled.set()
-            pause_seconds = self._period_seconds(self._facts)
-            if pause_seconds is None:
-                return
-            time.sleep(pause_seconds)
+    def _refresh(self) -> float | None:
+        try:
+            self._facts = self._poll()
+        except Exception as error:  # a service is unavailable; that service's own health check reports the error
+            log.debug("storage_not_polled", error=str(error))
+        self._has_polled.set()
+        pause_seconds = self._period_seconds(self._facts)
+        if pause_seconds is None:
+            self._thread.stop()
+        return pause_seconds

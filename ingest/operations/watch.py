@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -11,6 +10,7 @@ import structlog
 
 from ingest.operations.facts import HealthFacts
 from ingest.operations.health_status import HealthState, judge
+from ingest.polling_thread import PollingThread
 
 log = structlog.get_logger(__name__)
 
@@ -45,12 +45,12 @@ class HealthWatch:
         self._cpu_seconds = cpu_seconds
         self._speaks = speaks
         self._prepare = prepare
+        self._is_prepared = False
         self.facts = first  #: result of the last check
         self.verdict = judge(first)  #: status derived from `facts`
         self._was_well = False
         self._last_logged = ""  #: key of the last logged status; starts as healthy, so a normal start logs nothing
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="health", daemon=True)
+        self._thread = PollingThread("health", self._poll, period_seconds, "health_unknown")
 
     def start(self) -> None:
         """Start the background thread."""
@@ -58,8 +58,7 @@ class HealthWatch:
 
     def close(self) -> None:
         """Stop the background thread."""
-        self._closing.set()
-        self._thread.join()
+        self._thread.close()
 
     def refresh(self) -> None:
         """Check now, in the calling thread."""
@@ -70,17 +69,13 @@ class HealthWatch:
         self._was_well = self._was_well or self.verdict.state is HealthState.OK
         self._log()
 
-    def _run(self) -> None:
-        self._prepare()
-        while True:
-            began = self._cpu_seconds()
-            try:
-                self.refresh()
-            except Exception:  # a bug must not kill the thread, or the status would never update again
-                log.exception("health_unknown")
-            took_seconds = self._cpu_seconds() - began
-            if self._closing.wait(max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * took_seconds)):
-                return
+    def _poll(self) -> float:
+        if not self._is_prepared:
+            self._prepare()
+            self._is_prepared = True
+        began_seconds = self._cpu_seconds()
+        self.refresh()
+        return max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * (self._cpu_seconds() - began_seconds))
 
     def _log(self) -> None:
         verdict = self.verdict

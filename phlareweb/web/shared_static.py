@@ -6,8 +6,6 @@ Pages refer to files by content hash, and during an upgrade the browser's reques
 from __future__ import annotations
 
 import gzip
-import threading
-import time
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any
@@ -19,6 +17,7 @@ from django.conf import settings
 from ingest.adapters.redis.keys import static_file_key, static_version_key
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.signatures import SIGNATURE_BYTES, is_signed, signature_of
+from ingest.polling_thread import PollingThread
 
 log = structlog.get_logger(__name__)
 
@@ -55,15 +54,13 @@ class SharedStatic:
     def keep_sharing(self, version: str, folder: Path, names: Collection[str]) -> None:
         """Start a daemon thread that calls :meth:`share` periodically."""
 
-        def run() -> None:
-            while True:
-                try:
-                    self.share(version, folder, names)
-                except (redis.RedisError, OSError) as error:
-                    log.debug("static_files_not_shared", error=str(error))
-                time.sleep(POLL_SECONDS)
+        def poll() -> None:
+            try:
+                self.share(version, folder, names)
+            except (redis.RedisError, OSError) as error:
+                log.debug("static_files_not_shared", error=str(error))
 
-        threading.Thread(target=run, name="shared-static", daemon=True).start()
+        PollingThread("shared-static", poll, POLL_SECONDS).start()
 
     def find(self, name: str) -> bytes | None:
         """Return a file's content, or None if it is missing, its signature is invalid or Redis is unavailable."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import threading
-import time
 from abc import ABC, abstractmethod
 from typing import Generic, TypeVar
 
@@ -14,6 +12,7 @@ from prometheus_client import Counter
 
 from ingest.adapters.db.database import release_connection
 from ingest.adapters.redis.redis_copy import RecordsSnapshot, RedisCopy
+from ingest.polling_thread import PollingThread
 
 log = structlog.get_logger(__name__)
 
@@ -38,7 +37,7 @@ class PolledCache(ABC, Generic[T]):
         self._period_seconds = period_seconds
         self._failures = failures
         self._is_failing = False
-        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._thread = PollingThread(name, self._refresh_and_release, period_seconds, f"{name}_failed")
 
     @abstractmethod
     def _poll(self) -> None:
@@ -60,7 +59,7 @@ class PolledCache(ABC, Generic[T]):
     def start(self) -> None:
         """Load the records synchronously, so that the first reader need not wait, then start the polling thread."""
         self.refresh()
-        self._thread.start()
+        self._thread.start(after_seconds=self._period_seconds)
 
     def refresh(self) -> bool:
         """Poll the database in the calling thread. Return whether that succeeded."""
@@ -94,11 +93,6 @@ class PolledCache(ABC, Generic[T]):
         except redis.RedisError as error:  # the health check already reports Redis outages
             log.debug(f"{self._name}_not_copied", error=str(error))
 
-    def _run(self) -> None:
-        while True:
-            time.sleep(self._period_seconds)
-            try:
-                self.refresh()
-                release_connection()
-            except Exception:  # a bug must not kill the thread, or the cache would never update again
-                log.exception(f"{self._name}_failed")
+    def _refresh_and_release(self) -> None:
+        self.refresh()
+        release_connection()

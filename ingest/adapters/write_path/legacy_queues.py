@@ -10,7 +10,6 @@ moved while the default ring is in use.
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -19,6 +18,7 @@ import structlog
 
 from ingest.adapters.redis.celery_messages import parse_task_message
 from ingest.adapters.redis.keys import UNUPLOADED_KEY
+from ingest.polling_thread import PollingThread
 from ring.config import DEFAULT_NAME
 from ring.redis_store import RedisRingStore
 
@@ -70,17 +70,16 @@ class LegacyQueues:
         self._default_ring = RedisRingStore(client, DEFAULT_NAME)
         self._move = client.register_script(_MOVE)
         self._move_marks = client.register_script(_MOVE_MARKS)
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="earlier-queues", daemon=True)
+        self._busy_polls = 0
+        self._thread = PollingThread("earlier-queues", self._poll, IDLE_SECONDS)
 
     def start(self) -> None:
         """Start moving messages in the background."""
-        self._thread.start()
+        self._thread.start(after_seconds=IDLE_SECONDS)
 
     def close(self) -> None:
         """Stop the background thread."""
-        self._closing.set()
-        self._thread.join()
+        self._thread.close()
 
     def take(self, queues: Iterable[str]) -> int:
         """Move messages to each of `queues` from the unprefixed queue of the same name.
@@ -125,17 +124,16 @@ class LegacyQueues:
         seen = [one.heartbeat_ms for one in view.ring] + [change.at_ms for change in self._default_ring.history(1)]
         return view.ring_ms - max(seen, default=0) < self._ttl_ms
 
-    def _run(self) -> None:
-        busy_polls = 0
-        while not self._closing.wait(BUSY_SECONDS if busy_polls else IDLE_SECONDS):
-            busy_polls = max(0, busy_polls - 1)
-            try:
-                if taken := self.take(self._queues):
-                    if not busy_polls:
-                        log.info("older_processes_send", queues=self._queues, messages=taken)
-                    busy_polls = round(BUSY_FOR_SECONDS / BUSY_SECONDS)
-            except redis.RedisError as error:
-                log.debug("earlier_queues_unreadable", error=str(error))
+    def _poll(self) -> float:
+        self._busy_polls = max(0, self._busy_polls - 1)
+        try:
+            if taken := self.take(self._queues):
+                if not self._busy_polls:
+                    log.info("older_processes_send", queues=self._queues, messages=taken)
+                self._busy_polls = round(BUSY_FOR_SECONDS / BUSY_SECONDS)
+        except redis.RedisError as error:
+            log.debug("earlier_queues_unreadable", error=str(error))
+        return BUSY_SECONDS if self._busy_polls else IDLE_SECONDS
 
 
 def _is_earlier(raw: bytes) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -12,6 +11,7 @@ import structlog
 
 from ingest.adapters.redis.keys import REPLY_TTL_SECONDS, payload_key
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS, Command, PinnedConnection
+from ingest.polling_thread import PollingThread
 from ingest.profiles.record.acks import Ack
 
 log = structlog.get_logger(__name__)
@@ -59,33 +59,31 @@ class AckReader:
         self._key = key
         self._deliver = deliver
         self._take_discarded = take_discarded
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="push-acks", daemon=True)
+        self._is_failing = False
+        self._thread = PollingThread("push-acks", self._poll, _RETRY_SECONDS)
 
     def start(self) -> None:
         self._thread.start()
 
     def close(self) -> None:
         """Stop after the current read."""
-        self._closing.set()
-        self._thread.join()
+        self._thread.close()
 
-    def _run(self) -> None:
-        is_failing = False
-        while not self._closing.is_set():
-            commands: list[Command] = [("BLPOP", self._key, POLL_SECONDS), ("LPOP", self._key, _DRAIN)]
-            if unneeded := self._take_discarded():
-                commands.insert(0, ("UNLINK", *map(payload_key, unneeded)))
-            try:
-                first, more = self._line.ask(*commands)[-2:]
-                for raw in (*(first or ())[1:], *(more or ())):
-                    self._handle(raw)
-                is_failing = False
-            except redis.RedisError as error:
-                if not is_failing:
-                    log.warning("acks_unreadable", error=str(error))
-                is_failing = True
-                self._closing.wait(_RETRY_SECONDS)
+    def _poll(self) -> float:
+        commands: list[Command] = [("BLPOP", self._key, POLL_SECONDS), ("LPOP", self._key, _DRAIN)]
+        if unneeded := self._take_discarded():
+            commands.insert(0, ("UNLINK", *map(payload_key, unneeded)))
+        try:
+            first, more = self._line.ask(*commands)[-2:]
+            for raw in (*(first or ())[1:], *(more or ())):
+                self._handle(raw)
+        except redis.RedisError as error:
+            if not self._is_failing:
+                log.warning("acks_unreadable", error=str(error))
+            self._is_failing = True
+            return _RETRY_SECONDS
+        self._is_failing = False
+        return 0.0
 
     def _handle(self, raw: Any) -> None:
         try:

@@ -25,7 +25,6 @@ therefore cannot hide one failing agent.
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Sequence
 from typing import Any
 
@@ -37,6 +36,7 @@ from ingest.adapters.redis.keys import INBOX_PREFIX, INBOXES_KEY, inbox_hours_ke
 from ingest.inbox.buffer import InboxBuffer
 from ingest.inbox.documents import decode_document, encode_document, row_key
 from ingest.inbox.types import Cause, HourCount, PushStatus, Row, Tally
+from ingest.polling_thread import PollingThread
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_HOUR
 
@@ -228,17 +228,16 @@ class InboxWriter:
         self._inbox = inbox
         self._is_failing = False
         self._rows = 0  # rows in the last write
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="inbox", daemon=True)
+        self._thread = PollingThread("inbox", self._poll, RETRY_SECONDS, "inbox_failed")
 
     def start(self) -> None:
         """Start the background thread."""
-        self._thread.start()
+        self._thread.start(after_seconds=PERIOD_SECONDS)
 
     def close(self) -> None:
         """Write the remaining rows, and stop."""
-        self._closing.set()
-        self._thread.join()
+        self._thread.close()
+        self.write()
 
     def write(self) -> bool:
         """Write the buffered rows. Return whether that succeeded."""
@@ -260,20 +259,10 @@ class InboxWriter:
         self._is_failing = False
         return True
 
-    def _run(self) -> None:
-        pause_seconds = PERIOD_SECONDS
-        while not self._closing.wait(pause_seconds):
-            pause_seconds = self.pause_seconds if self._write_safely() else RETRY_SECONDS
-        self._write_safely()
+    def _poll(self) -> float:
+        return self.pause_seconds if self.write() else RETRY_SECONDS
 
     @property
     def pause_seconds(self) -> float:
         """The delay before the next write."""
         return PERIOD_SECONDS if self._rows < BUSY_ROWS else BUSY_PERIOD_SECONDS
-
-    def _write_safely(self) -> bool:
-        try:
-            return self.write()
-        except Exception:  # a bug must not kill the thread, or the inbox would never update again
-            log.exception("inbox_failed")
-            return False

@@ -5,7 +5,6 @@ A hint is a write that is queued for an unavailable ingester.
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
@@ -15,6 +14,7 @@ import structlog
 
 from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.write_path.metrics import show_redis
+from ingest.polling_thread import PollingThread
 from ingest.profiles.reasons import Reason, Rejection
 
 log = structlog.get_logger(__name__)
@@ -63,18 +63,16 @@ class RedisMemory:
         self._shown: set[str] = set()
         self._share = 0.0
         self._policy = NO_EVICTION
-        self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="redis-memory", daemon=True)
+        self._thread = PollingThread("redis-memory", self.poll, PERIOD_SECONDS)
 
     def start(self) -> None:
         """Poll once, then start the polling thread."""
         self.poll()
-        self._thread.start()
+        self._thread.start(after_seconds=PERIOD_SECONDS)
 
     def close(self) -> None:
         """Stop the polling thread."""
-        self._closing.set()
-        self._thread.join()
+        self._thread.close()
 
     @property
     def share(self) -> float:
@@ -126,10 +124,6 @@ class RedisMemory:
         if policy not in (NO_EVICTION, self._policy):
             log.warning("redis_drops_keys_when_full", policy=policy, hint=f"Set maxmemory-policy {NO_EVICTION}.")
         self._policy = policy
-
-    def _run(self) -> None:
-        while not self._closing.wait(PERIOD_SECONDS):
-            self.poll()
 
 
 def share_of(memory: dict[str, Any], bound_bytes: int) -> float:
