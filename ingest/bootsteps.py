@@ -14,19 +14,15 @@ from typing import Any, NoReturn
 import structlog
 from celery import bootsteps
 from celery.concurrency import solo
-from celery.worker.state import maybe_shutdown
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from ingest.adapters.catalogue.storages_bucket import warn_of_blocks
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
-from ingest.jit.warm_up import warm_up_core_once
 from ingest.jobs import periodic, rules
 from ingest.storage.files.errors import NewerFormatError
-from ingest.wiring import ingester, processes, queues
-from ingest.wiring.consumers import IngesterConsumers
+from ingest.wiring import ingester, queues
 from ring.errors import NameInUseError
 
 log = structlog.get_logger(__name__)
@@ -45,7 +41,7 @@ def _exit_as_duplicate(error: NameInUseError) -> NoReturn:
 
 
 class IngesterStep(bootsteps.StartStopStep):
-    """Runs the ingester and its ring membership for the lifetime of the worker."""
+    """Starts and stops the :class:`IngesterProcess` with the worker."""
 
     requires = ("celery.worker.components:Pool",)
 
@@ -69,39 +65,33 @@ class IngesterStep(bootsteps.StartStopStep):
                 "digits or ._- characters. It must not begin with a dot or end with .read."
             )
         self._process: IngesterProcess | None = None
-        self._consumers: IngesterConsumers
         # A thread pool would reorder the writes, and move their backlog from Redis into this process.
         parent.pool_cls = solo.TaskPool
 
     def start(self, parent: Any) -> None:
-        """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
-        process = ingester.ingester_process()
-        self._consumers = IngesterConsumers(parent)
-        processes.get_ingester().queue_problem = self._consumers.queue_problem
+        """See :meth:`IngesterProcess.start`."""
+        process = ingester.build_ingester_process(parent)
+        ingester.RUNNING_PROCESS.set_result(process)
         try:
-            process.start(warm_up_core_once, processes.freeze_loaded_objects, maybe_shutdown)
+            process.start()
         except NewerFormatError as error:
             log.critical("newer_format", error=str(error))
             sys.exit(1)
         except NameInUseError as error:
             _exit_as_duplicate(error)
         self._process = process
-        self._consumers.start()
-        warn_of_blocks()
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
 
     def close(self, parent: Any) -> None:
-        """Announce that the ingester is leaving. In a warm shutdown this runs before any step is stopped."""
+        """In a warm shutdown, Celery calls this before it stops any step."""
         if self._process is not None:
-            self._process.announce_leaving()
-            if not self._process.is_fenced:
-                self._consumers.take_over_writes()
+            self._process.begin_stop()
 
     def stop(self, parent: Any) -> None:
-        """Finish the pushes in progress, flush if configured, and leave the ring only if everything was uploaded."""
+        """See :meth:`IngesterProcess.stop`."""
         if self._process is not None:
             try:
-                self._process.stop(self._consumers.close)
+                self._process.stop()
             except NameInUseError as error:
                 _exit_as_duplicate(error)
             self._process = None

@@ -6,10 +6,13 @@ slow commands continue on their own threads after the task has returned.
 
 from __future__ import annotations
 
+from functools import partial
+
 from celery import Task, shared_task
 
 from ingest.adapters.alerting.receiver_records import TEST_TASK
-from ingest.adapters.cluster.redis_commands import CONTROL_TASK
+from ingest.adapters.cluster.ingester_commands import CommandExecutor
+from ingest.adapters.cluster.redis_commands import CONTROL_TASK, claim_command, send_result
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK
 from ingest.adapters.write_path.batch_writer import BARRIER_TASK, WRITE_TASK, PushMessage
@@ -34,21 +37,21 @@ def write(task: Task, batch_id: str, reply_to: str, payload_names: list[str]) ->
 
     The payloads and the ack are on the Redis that delivered the task.
     """
-    writer = ingester.batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
+    writer = ingester.get_batch_writers()[task.request.get("queue_redis", MAIN_REDIS)]
     writer.store(PushMessage(batch_id, reply_to, payload_names))
 
 
 @shared_task(name=BARRIER_TASK, ignore_result=True)
 def write_barrier(name: str) -> None:
     """Notify this ingester, which is leaving, that the writes ahead of this task are stored."""
-    for writer in ingester.batch_writers().values():
+    for writer in ingester.get_batch_writers().values():
         writer.pass_barrier(name)
 
 
 @shared_task(name=READ_TASK, ignore_result=True)
 def read(source: str, request_name: str, reply_to: str) -> None:
     """Run a query on this ingester's heads and local blocks. It is called directly, without Celery's signals."""
-    processes.ingester_worker().read(source, request_name, reply_to)
+    ingester.get_ingester_worker().read(source, request_name, reply_to)
 
 
 @shared_task(name=MAINTAIN_TASK, ignore_result=True)
@@ -56,19 +59,21 @@ def maintain(flush: bool) -> None:
     """Seal this ingester's heads that are due, and upload blocks. With ``flush``, all heads are sealed."""
     periodic.watch_clock()
     processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
-    processes.ingester_worker().maintain(flush)
+    ingester.get_ingester().maintenance.wake(flush)
 
 
 @shared_task(name=CONTROL_TASK, ignore_result=True)
 def control(order_name: str, reply_to: str) -> None:
-    """Execute an operator's command."""
-    ingester.execute_command(order_name, reply_to)
+    """Execute an operator's command, unless its caller has timed out."""
+    client = processes.get_redis()
+    if (command := claim_command(client, order_name)) is not None:
+        CommandExecutor(ingester.RUNNING_PROCESS.result()).execute(command, partial(send_result, client, reply_to))
 
 
 @shared_task(name=READ_BLOCKS_TASK, ignore_result=True)
 def read_blocks(source: str, request_name: str, reply_to: str) -> None:
     """Run a query on blocks in the bucket."""
-    processes.block_worker().read(source, request_name, reply_to)
+    processes.get_block_worker().read(source, request_name, reply_to)
 
 
 @shared_task(name=TICK_TASK, ignore_result=True)

@@ -62,8 +62,13 @@ class Lifecycler:
         rng: random.Random | None = None,
         clock_seconds: Callable[[], float] = time.monotonic,
         queue_redis: str = MAIN_REDIS,
+        *,
+        before_change: Callable[[Instance | None], None],
     ) -> None:
         """Create the lifecycler. The Redis ``client`` must have a socket timeout.
+
+        ``before_change`` is called before each change of the ring, with the new entry if there is one. It may raise to
+        prevent the change.
 
         Raises RingConfigError if the configuration is invalid, and ValueError if the zones are invalid.
         """
@@ -89,8 +94,7 @@ class Lifecycler:
         self._is_ready = False
         self.failures = 0  #: attempts that failed since the start
         self.last_error = ""  #: why the latest attempt failed; empty when it succeeded
-        #: Called before each change of the ring, with the new entry if there is one. May raise to prevent the change.
-        self.before_change: Callable[[Instance | None], None] = lambda entry: None
+        self._before_change = before_change
         self._stop = False
         self._wake = threading.Condition()
         self._thread: threading.Thread | None = None
@@ -282,11 +286,11 @@ class Lifecycler:
     def _execute(self, instruction: lifecycle.Instruction) -> None:
         match instruction:
             case Publish(entry, expected, reason, revision):
-                self.before_change(entry)
+                self._before_change(entry)
                 if not self.store.publish(entry, expected, reason, revision):
                     raise _ConflictError
             case Remove(instance_id, reason, heartbeat_ms):
-                self.before_change(None)
+                self._before_change(None)
                 self.store.remove(instance_id, reason, heartbeat_ms)
             case SaveTokens(tokens):
                 self._save_tokens(tokens)

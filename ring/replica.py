@@ -104,7 +104,8 @@ class Replica:
         self._settle_seconds = push_deadline_seconds + STALE_VIEW_SECONDS
         self._clock_seconds = clock_seconds
         self._lock, self._commit_lock = threading.RLock(), threading.Lock()
-        self._saved, self.commits = disk.load()
+        self._saved, self.commits = NO_ROSTER, 0
+        self._has_read_disk = False
         self._sent_commits: tuple[str, int] | None = None  # with the id of the roster at that time
         self._loaded: LoadedRing | None = None
         self._is_open = self._has_left = self._has_unknown_data = self._has_unreported_loss = False
@@ -127,6 +128,9 @@ class Replica:
         ``commits_elsewhere`` returns the commit count on the ingester's own Redis, if it has one.
         """
         with self._lock:
+            if not self._has_read_disk:  # only now, because the caller has locked the directory
+                self._saved, self.commits = self._disk.load()
+                self._has_read_disk = True
             if not self._lease.try_acquire():
                 return False
             self._restore(self._saved)

@@ -27,6 +27,7 @@ from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, MismatchE
 from ingest.operations.types import Actor
 from ingest.storage.files.fs import unescape_component
 from ingest.wiring import processes
+from ingest.wiring.ingester import build_ingester
 from ring.core.hashring import Snapshot
 from ring.core.states import REPORTING
 from ring.errors import NotReadyError
@@ -128,7 +129,7 @@ def _flush_stopped() -> Collection[str]:
         )
     failing_tenants: set[str] = set()
     for instance, directory in sorted(directories.items()):
-        ingester = processes.build_ingester(instance, directory)
+        ingester = build_ingester(instance, directory)
         ingester.lock()
         try:
             ingester.open()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
-from functools import partial
 
 from django.conf import settings
 
@@ -15,8 +14,8 @@ from ingest.ingester.replica_files import ReplicaFiles
 from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.storage.files.errors import NewerFormatError, StorageError
 from ingest.storage.files.fs import escape_component
-from ingest.wiring.ingester import new_replica
-from ingest.wiring.processes import build_ingester, get_redis
+from ingest.wiring.ingester import build_ingester, build_replica
+from ingest.wiring.processes import get_redis
 from ring.errors import NameInUseError
 from ring.redis_store import RedisRingStore
 from ring.replica import SYNC_ERRORS
@@ -54,13 +53,14 @@ def _retire(name: str) -> ActionResult:
         return ActionResult(ActionOutcome.CONFLICT, f"{name} is not retired, because it last ran in another folder.")
     ingester = build_ingester(name, directory)
     ingester.lock()
-    runner = ReplicaRunner(ingester, partial(new_replica, ingester, directory), commits_elsewhere=int)
+    replica = build_replica(ingester, directory)
+    runner = ReplicaRunner(ingester, replica, on_fenced=lambda: None)  # ``leave`` then raises NameInUseError
     with closing(ingester), closing(runner):
-        runner.start(check_shutdown=lambda: None, on_fenced=lambda: None)  # ``leave`` then raises NameInUseError
-        runner.replica.opened(ingester.open().may_lack_data)
-        runner.replica.sync()
+        runner.start(commits_elsewhere=lambda: 0, check_shutdown=lambda: None)
+        replica.opened(ingester.open().may_lack_data)
+        replica.sync()
         if not ingester.flush():
             raise StorageError(ingester.maintenance.last_error)
-        runner.replica.leave()
+        replica.leave()
         store.remove(name, "retired")
     return ActionResult(ActionOutcome.DONE, f"{name} is retired: its data is uploaded, and {directory} can be deleted.")

@@ -35,7 +35,15 @@ class Log(Protocol):
         ...
 
 
-class Committer:
+class WriteTarget(Protocol):
+    """Where a consumer of a push queue stores its messages."""
+
+    def commit(self, messages: Sequence[WriteMessage]) -> Sequence[AddressedAck]:
+        """Make the messages' payloads durable, and return the acks to send."""
+        ...
+
+
+class Committer(WriteTarget):
     """Serialises the writes of an ingester. Thread-safe."""
 
     def __init__(

@@ -49,6 +49,13 @@ def check_directory(directory: Path, version: str) -> None:
         check_version(f"The directory {directory}", oldest, version)
 
 
+def create_lock_file(directory: Path) -> Path:
+    """Return the file that an ingester locks, after creating it if necessary. It is never removed."""
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / LOCK_FILE).touch()
+    return directory / LOCK_FILE
+
+
 def is_guarded(data_dir: Path) -> bool:
     """Return whether any ingester of a data directory has to keep releases up to 0.9.0 out."""
     guards = (*data_dir.glob(f"{UP_GUARD}/*"), *data_dir.glob(f"ingesters/*/{LOCK_NAME}"))

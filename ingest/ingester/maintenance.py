@@ -77,7 +77,6 @@ class Maintenance:
         self._config = config
         self._on_shipped = on_shipped
         self._each = BlockThreadPool()
-        store.on_sealed_for_size = self.wake
         self._flush_requested = False
         self._failures = 0
         self._round_lock = threading.Lock()

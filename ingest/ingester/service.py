@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -13,7 +13,7 @@ from enum import StrEnum
 
 import structlog
 
-from ingest.ingester.committer import AddressedAck, Committer, WriteMessage
+from ingest.ingester.committer import Committer
 from ingest.ingester.ingester_lock import IngesterLock
 from ingest.ingester.maintenance import BlockRegister, Maintenance, MaintenanceConfig
 from ingest.ingester.rate import Rate
@@ -117,18 +117,10 @@ class Ingester:
         self._store = store
         self._is_open = False
         self._on_commit = on_commit
-        self._committer = Committer(instance, store, self._committed, on_crash)
-        self.maintenance = Maintenance(store, self._committer, bucket, register, maintenance, on_shipped)
+        self.committer = Committer(instance, store, self._committed, on_crash)
+        self.maintenance = Maintenance(store, self.committer, bucket, register, maintenance, on_shipped)
         self._readers = ThreadPoolExecutor(READ_THREADS, thread_name_prefix="read")
         self.phase = Phase.STARTING
-        #: Returns why the ring membership makes the ingester not ready, or an empty string.
-        self.membership_problem: Callable[[], str] = _no_problem
-        #: Returns why the push queue cannot be read, or an empty string.
-        self.queue_problem: Callable[[], str] = _no_problem
-        #: Returns why this process must not serve reads under the ingester's name, or an empty string.
-        self.lease_problem: Callable[[], str] = _no_problem
-        #: Returns whether the next stop uploads everything and unregisters.
-        self.is_shutdown_prepared: Callable[[], bool] = bool
         self._replayed_bytes = 0
         self._replay_total_bytes = 0
         self._replay_started = 0.0
@@ -183,18 +175,18 @@ class Ingester:
         self.phase = Phase.SERVING
         self.maintenance.start()
 
-    def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
-        """Store the pushes in ``messages``, and return the acks once the pushes are durable."""
-        return self._committer.commit(messages)
-
     def read(
-        self, request: ReadRequest, reply: Callable[[ReadReply | str], None], is_wanted: Callable[[], bool]
+        self,
+        request: ReadRequest,
+        reply: Callable[[ReadReply | str], None],
+        is_wanted: Callable[[], bool],
+        lease_problem: Callable[[], str],
     ) -> None:
-        """Execute a request on a reader thread.
+        """Execute a request on a reader thread, unless ``lease_problem`` returns why this process must not.
 
         ``reply`` is called with the result or an error message. If the query was cancelled, ``reply`` is not called.
         """
-        self._readers.submit(self._read, request, reply, is_wanted)
+        self._readers.submit(self._read, request, reply, is_wanted, lease_problem)
 
     def flush(self) -> bool:
         """Write and upload all heads. Return whether all steps succeeded."""
@@ -203,7 +195,7 @@ class Ingester:
     def seal_heads(self) -> None:
         """Make new writes go to new heads. The bucket accepts only one block per head, from any copy of a disk."""
         with suppress(WalError):  # a full disk must not prevent reads
-            self._committer.run(lambda: self._store.seal_all("the directory may be a copy"))
+            self.committer.run(lambda: self._store.seal_all("the directory may be a copy"))
 
     def start_flush(self) -> None:
         """Write and upload all heads in the background."""
@@ -218,7 +210,7 @@ class Ingester:
         names: list[str] = []
         if self.phase is Phase.SERVING:
             # The caller also renews the lease, without which a hanging commit would end the reads too.
-            self._committer.try_run(lambda: names.extend(self._store.forget_missing_segments()), _WAL_CHECK_SECONDS)
+            self.committer.try_run(lambda: names.extend(self._store.forget_missing_segments()), _WAL_CHECK_SECONDS)
         if names:
             log.error("wal_files_lost", logs=names, action="uploading their data from memory")
         return bool(names)
@@ -230,7 +222,7 @@ class Ingester:
         bucket. Data that was not uploaded stays in the WAL and in local blocks.
         """
         self.phase = Phase.LEAVING
-        self._committer.drain()
+        self.committer.drain()
         if flush and not self.maintenance.flush_in_time():
             return False
         return not self._store.has_unshipped()
@@ -239,20 +231,16 @@ class Ingester:
         """Record that the ingester has left the ring with all data uploaded."""
         self.phase = Phase.LEFT
 
-    def why_not_ready(self) -> str:
-        """Return why the ingester is not ready, or an empty string."""
-        return NOT_READY.get(self.phase) or self.queue_problem() or self.membership_problem()
-
     def close(self) -> None:
         """Stop all threads and close the WALs."""
         self.maintenance.close()
         self._readers.shutdown(wait=True)
-        self._committer.drain()
+        self.committer.drain()
         self._store.close()
         self._lock_of_directory.release(is_uploaded=self._is_open and not self._store.has_unshipped())
 
     def status(self) -> IngesterStatus:
-        """Return the state of the ingester and the size of its data."""
+        """Return the state of the ingester and the size of its data. Its process adds the readiness."""
         stored = self._stored_profiles
         return IngesterStatus(
             instance=self.instance,
@@ -266,18 +254,19 @@ class Ingester:
             last_error=self.maintenance.last_error,
             replayed_bytes=self._replayed_bytes,
             replay_total_bytes=self._replay_total_bytes,
-            why_not_ready=self.why_not_ready(),
-            queue_problem=self.queue_problem(),
-            shutdown_prepared=self.is_shutdown_prepared(),
             **asdict(self._store.status()),
         )
 
     def _read(
-        self, request: ReadRequest, reply: Callable[[ReadReply | str], None], is_wanted: Callable[[], bool]
+        self,
+        request: ReadRequest,
+        reply: Callable[[ReadReply | str], None],
+        is_wanted: Callable[[], bool],
+        lease_problem: Callable[[], str],
     ) -> None:
         try:
             with reading_while(is_wanted):
-                result = self.lease_problem() or self._execute(request)
+                result = lease_problem() or self._execute(request)
             reply(result)
         except QueryCancelledError:
             return
@@ -301,8 +290,10 @@ class Ingester:
                 return result
 
     def _committed(self, codes: list[bytes]) -> None:
-        self._stored_profiles += sum(one.count(AckCode.STORED) for one in codes)
+        self._stored_profiles += sum(payload_codes.count(AckCode.STORED) for payload_codes in codes)
         self._on_commit(codes)
+        if self._store.has_sealed_for_size:  # frees the memory of those heads soon
+            self.maintenance.wake()
 
     def _progress(self, done_bytes: int, total_bytes: int) -> None:
         self._replayed_bytes, self._replay_total_bytes = done_bytes, total_bytes
@@ -316,7 +307,3 @@ class Ingester:
                 of_megabytes=total_bytes >> 20,
                 megabytes_a_second=round((done_bytes >> 10) / 1024 / (now - self._replay_started), 1),
             )
-
-
-def _no_problem() -> str:
-    return ""

@@ -87,10 +87,18 @@ class IngesterStore:
         hash_seed: int,
         window_ns_of: Callable[[str], int],
         files: Files = DISK,
+        *,
+        is_uploaded: Callable[[str], bool],
+        on_samples: Callable[[Mapping[str, int]], None],
     ) -> None:
         """Create the store. ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding symbols.
 
         ``window_ns_of`` returns a tenant's out-of-order window and is called once per commit.
+
+        ``is_uploaded`` returns whether the bucket has the block with a ULID. A restored disk has an earlier state of
+        such a head, which would hide the block from queries, and whose new rows would never be uploaded.
+
+        ``on_samples`` is called during a commit with each tenant's earliest sample time, once the samples are readable.
         """
         self._config = config
         self._hash_seed = hash_seed
@@ -113,13 +121,9 @@ class IngesterStore:
         self.blocks = LocalBlocks(config.directory / "blocks")
         self._read_only = ReadOnly(now_ns)
         self._has_directory = False  # a readiness probe may call ``status`` before the directory is created
-        #: Called by the committer after a head was sealed for its size, so that its memory is freed soon.
-        self.on_sealed_for_size: Callable[[], None] = _nothing
-        #: Called during a commit with each tenant's earliest sample time, once the samples are readable.
-        self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
-        #: Returns whether the bucket has the block with this ULID. A restored disk has an earlier state of such a head,
-        #: which would hide the block from queries, and whose new rows would never be uploaded.
-        self.is_uploaded: Callable[[str], bool] = lambda ulid: False
+        self._is_uploaded = is_uploaded
+        self._on_samples = on_samples
+        self.has_sealed_for_size = False  #: whether the last commit has sealed a head for its size
 
     def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> StoreOpenResult:
         """Open the local blocks, replay the WALs and start a new segment in each WAL.
@@ -143,7 +147,7 @@ class IngesterStore:
             progress(done_bytes, total_bytes)
 
         def has_block(ulid: str) -> bool:
-            return self.blocks.has(ulid) or self.is_uploaded(ulid)
+            return self.blocks.has(ulid) or self._is_uploaded(ulid)
 
         limiter = ReplayMemoryLimiter(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
         wal, wbl, metrics = (head_log.open(has_block, limiter, watch) for head_log in self._head_logs.values())
@@ -163,6 +167,7 @@ class IngesterStore:
 
         Returns, for each payload, one :class:`AckCode` byte per record.
         """
+        self.has_sealed_for_size = False
         received = [receive(payload) for payload in payloads]
         rejection = self._rejection()
         if rejection is not None:
@@ -182,7 +187,7 @@ class IngesterStore:
             for payload in received
         ]
         if Admission.SAMPLES in met:
-            self.on_samples(earliest_samples(received))
+            self._on_samples(earliest_samples(received))
         with suppress(WalError):  # the commit has succeeded, and the next commit retries the sealing
             self._seal_large(tenants)
         self._note_wal_failures()
@@ -414,10 +419,10 @@ class IngesterStore:
         due = self._sizes.too_large(grown, self._config.head_max_bytes, self._config.heads_max_bytes)
         if not due:
             return
+        self.has_sealed_for_size = True
         for head_log in self._head_logs.values():
             full = [head.tenant for head in due if head_log.open_head(head.tenant) is head]
             self._seal(head_log, full, "size", JITTER_NS)
-        self.on_sealed_for_size()
 
     def _write_block(self, head_log: HeadLog, head: AnyHead) -> None:
         directory = self.blocks.directory_of(head.tenant)
@@ -446,7 +451,3 @@ class IngesterStore:
         if why:
             self._read_only.note(why)
         return bool(why)
-
-
-def _nothing() -> None:
-    """The default callback."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import time
 from functools import cache
 
@@ -32,3 +33,20 @@ def warm_up_compiled() -> None:
     for name in core:
         if name not in missing:
             decorators.warm_up_module(name)
+
+
+def freeze_loaded_objects() -> None:
+    """Freeze all currently loaded objects, so that the garbage collector skips them.
+
+    Modules, models and compiled kernels amount to several hundred thousand objects that live as long as the process.
+    Scanning them would pause all threads for 0.1 s and take a tenth of the CPU time of a push. After freezing, a full
+    collection costs 0.3 ms plus the time to free the garbage, so full collections can run often. They need to, because
+    each REST push leaves a reference cycle (request, view and session), and a cycle that survives a young-generation
+    collection is only freed by a full collection.
+    """
+    gc.collect()
+    gc.freeze()
+    # CPython defers a full collection until the new objects exceed a quarter of the survivors of the previous full
+    # collection. Collect again, so that the count of survivors excludes the frozen objects.
+    gc.collect()
+    gc.set_threshold(10_000, 10, 5)

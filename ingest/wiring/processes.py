@@ -5,8 +5,6 @@ Nothing is built at import time, so a process pays only for what it uses.
 
 from __future__ import annotations
 
-import gc
-import os
 import secrets
 import time
 from collections.abc import Callable, Mapping
@@ -15,34 +13,28 @@ from pathlib import Path
 from typing import Any
 
 import redis
-import structlog
 from django.conf import settings
 from django.core.files.storage import FileSystemStorage, storages
-from ulid import ULID
 
-from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.rollback_guard import RollbackGuard
-from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
-from ingest.adapters.catalogue.upload_register import UploadRegister
-from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders, catch_up
 from ingest.adapters.cluster.ring_view import RingView
 from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
 from ingest.adapters.read_path.query_pairs import at_once
 from ingest.adapters.read_path.redis_sources import RedisSources
-from ingest.adapters.read_path.workers import BlockWorker, IngesterWorker
+from ingest.adapters.read_path.workers import BlockWorker
 from ingest.adapters.read_path.write_times import WriteTimes
 from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, write_queue
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
 from ingest.adapters.write_path.format_schedule import FormatSchedule
-from ingest.adapters.write_path.metrics import count_commit, count_read, count_shipped
+from ingest.adapters.write_path.metrics import count_read
 from ingest.adapters.write_path.redis_acks import AckReader
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.adapters.write_path.redis_memory import RedisMemory
@@ -57,13 +49,9 @@ from ingest.distributor.push import Distributor
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
 from ingest.ingester.directory_lock import DirectoryLock
-from ingest.ingester.ingester_lock import IngesterLock
-from ingest.ingester.maintenance import MaintenanceConfig
-from ingest.ingester.service import Ingester
-from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.insights.releases.detection import Releases
 from ingest.insights.releases.function_comparer import FunctionComparer
-from ingest.jit.warm_up import warm_up_core_once
+from ingest.jit.warm_up import freeze_loaded_objects, warm_up_core_once
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import Ack
 from ingest.querier.fanout import QueryFanout
@@ -71,7 +59,6 @@ from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
-from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
 from ingest.wiring.outcomes import record_ack
@@ -80,8 +67,6 @@ from ingest.wiring.symbolization import get_native_names
 from ingest.wiring.tenants import get_redis_of_copies
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
-
-log = structlog.get_logger(__name__)
 
 #: Socket timeout for Redis. It is longer than any command takes, except for long blocking reads.
 REDIS_TIMEOUT_SECONDS = 5.0
@@ -363,95 +348,11 @@ def warm_up() -> bool:
     return True
 
 
-def freeze_loaded_objects() -> None:
-    """Freeze all currently loaded objects, so that the garbage collector skips them.
-
-    Modules, models and compiled kernels amount to several hundred thousand objects that live as long as the process.
-    Scanning them would pause all threads for 0.1 s and take a tenth of the CPU time of a push. After freezing, a full
-    collection costs 0.3 ms plus the time to free the garbage, so full collections can run often. They need to, because
-    each REST push leaves a reference cycle (request, view and session), and a cycle that survives a young-generation
-    collection is only freed by a full collection.
-    """
-    gc.collect()
-    gc.freeze()
-    # CPython defers a full collection until the new objects exceed a quarter of the survivors of the previous full
-    # collection. Collect again, so that the count of survivors excludes the frozen objects.
-    gc.collect()
-    gc.set_threshold(10_000, 10, 5)
-
-
-# ---------------------------------------------------------------------------------------------------------- ingester
-
-
-@singleton
-def get_ingester() -> Ingester:
-    """Return the ingester of this process."""
-    return build_ingester(settings.INGEST.instance_id, ingester_directory())
-
-
-def build_ingester(instance: str, directory: Path) -> Ingester:
-    """Return an ingester that has not opened its directory yet."""
-    config = settings.INGEST
-    store = IngesterStore(
-        StoreConfig(
-            instance=instance,
-            directory=directory,
-            head_max_bytes=config.head_max_bytes,
-            heads_max_bytes=config.heads_max_bytes,
-            head_max_age_ns=round(config.head_max_age_seconds * 1e9),
-            wal_segment_bytes=config.wal_segment_bytes,
-            wal_checkpoint_bytes=config.wal_checkpoint_bytes,
-            min_free_disk_bytes=config.min_free_disk_bytes,
-        ),
-        now_ns=time.time_ns,
-        new_ulid=lambda: str(ULID()),
-        hash_seed=secrets.randbits(63),
-        window_ns_of=lambda tenant: get_limits(tenant).out_of_order_window_ns,
-    )
-    store.is_uploaded = UploadedBlocks(blocks_bucket()).has
-    store.on_samples = get_write_times().note
-    return Ingester(
-        instance,
-        IngesterLock(directory, settings.VERSION, is_guard_enabled),
-        store,
-        bucket=upload_bucket(),
-        register=UploadRegister(get_catalogue(), upload_bucket()),
-        maintenance=MaintenanceConfig(
-            interval_seconds=config.upload_interval_seconds,
-            retry_max_seconds=config.upload_retry_max_seconds,
-            local_retention_seconds=config.local_retention_seconds,
-            leave_timeout_seconds=config.leave_timeout_seconds,
-        ),
-        on_commit=lambda codes: count_commit(instance, codes),
-        on_shipped=count_shipped,
-        on_crash=_die,
-    )
-
-
-def ingester_directory() -> Path:
-    folder: Path = settings.INGEST.data_dir / "ingesters" / escape_component(settings.INGEST.instance_id)
-    return folder
-
-
-def _die(error: BaseException) -> None:
-    """Exit immediately after an unexpected error. The store's state is unknown, and a restart recovers it
-    from the WAL.
-    """
-    log.critical("ingester_crashed", error=f"{type(error).__name__}: {error}", exc_info=error)
-    os._exit(70)
-
-
-@singleton
-def ingester_worker() -> IngesterWorker:
-    """Return the worker for reads and maintenance of this ingester."""
-    return IngesterWorker(get_ingester(), get_redis())
-
-
 # ---------------------------------------------------------------------------------------------------- general worker
 
 
 @singleton
-def block_worker() -> BlockWorker:
+def get_block_worker() -> BlockWorker:
     """Return the worker that reads blocks of the bucket."""
     storage = storages[BLOCKS_ALIAS]
     root = Path(storage.location) if isinstance(storage, FileSystemStorage) else None

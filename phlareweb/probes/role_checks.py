@@ -30,9 +30,12 @@ def install() -> None:
 
 def _serve_ingester(**_kwargs: Any) -> None:
     # Imported lazily, because it loads the kernels, which beat never needs.
-    from ingest.wiring.processes import get_ingester
+    from ingest.wiring.ingester import RUNNING_PROCESS
 
-    _serve(Checks(lambda: why_not_ready(get_ingester().status().as_dict())))
+    def check() -> str:
+        return why_not_ready(RUNNING_PROCESS.result().status().as_dict()) if RUNNING_PROCESS.done() else "Starting."
+
+    _serve(Checks(check))
 
 
 def _serve_worker(sender: Any, **_kwargs: Any) -> None:

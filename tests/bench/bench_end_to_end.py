@@ -190,7 +190,15 @@ def opened_store(directory: Path) -> tuple[IngesterStore, float, Any]:
     directory.mkdir(parents=True, exist_ok=True)
     config = StoreConfig("bench", directory, 1 << 30, 4 << 30, 1 << 62, 64 << 20, 1 << 62, 0)
     numbers = iter(range(1 << 20))
-    store = IngesterStore(config, time.time_ns, lambda: f"01J{next(numbers):023d}", 1, lambda tenant: 0)
+    store = IngesterStore(
+        config,
+        time.time_ns,
+        lambda: f"01J{next(numbers):023d}",
+        1,
+        lambda tenant: 0,
+        is_uploaded=lambda ulid: False,
+        on_samples=lambda earliest_ms: None,
+    )
     started = time.perf_counter()
     opened = store.open()
     return store, time.perf_counter() - started, opened

@@ -77,7 +77,7 @@ def ingester_in(directory: Path, catalogue: Catalogue) -> Ingester:
             "ingester-0", directory / "ingester", config.head_max_bytes, config.heads_max_bytes,
             round(config.head_max_age_seconds * 1e9), config.wal_segment_bytes, config.wal_checkpoint_bytes, 0,
         ),
-        time.time_ns, lambda: str(ULID()), secrets.randbits(63), lambda tenant: 0,
+        time.time_ns, lambda: str(ULID()), secrets.randbits(63), lambda tenant: 0, is_uploaded=lambda ulid: False, on_samples=lambda earliest_ms: None,
     )  # fmt: skip
     timing = MaintenanceConfig(
         config.upload_interval_seconds, config.upload_retry_max_seconds, config.local_retention_seconds,
@@ -120,7 +120,7 @@ def measure(tenants: int) -> Cost:
         for number in range(-tenants, PUSHES):
             message = WriteMessage("batch", "bench", {"payload": payload(like, f"tenant-{number % tenants}")})
             began = time.process_time()
-            [(_, ack)] = ingester.write([message])
+            [(_, ack)] = ingester.committer.commit([message])
             cpu_seconds += time.process_time() - began if number >= 0 else 0.0
             rejected += ack.codes["payload"] != bytes([AckCode.STORED])
         used_mib, files = memory_mib() - before_mib, len(os.listdir("/proc/self/fd"))

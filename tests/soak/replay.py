@@ -59,7 +59,15 @@ def opened_store(directory: Path, run: Run) -> tuple[IngesterStore, float, Any]:
         "replay", directory, run.head_max_bytes, run.heads_max_bytes, 1 << 62, run.segment_bytes, 1 << 62, 0
     )
     numbers = iter(range(os.getpid() << 24, 1 << 62))
-    store = IngesterStore(config, time.time_ns, lambda: f"01J{next(numbers):023d}", 1, lambda tenant: 0)
+    store = IngesterStore(
+        config,
+        time.time_ns,
+        lambda: f"01J{next(numbers):023d}",
+        1,
+        lambda tenant: 0,
+        is_uploaded=lambda ulid: False,
+        on_samples=lambda earliest_ms: None,
+    )
     started = time.perf_counter()
     opened = store.open(_show_progress(started))
     return store, time.perf_counter() - started, opened

@@ -22,6 +22,7 @@ from ingest.querier.ports import BUCKET
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_request
 from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, reading_while
+from ring.replica import Replica
 
 log = structlog.get_logger(__name__)
 
@@ -30,10 +31,11 @@ CANCEL_POLL_SECONDS = 0.25
 
 
 class IngesterWorker:
-    """Passes reads and maintenance tasks to an ingester."""
+    """Passes reads to an ingester."""
 
-    def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
+    def __init__(self, ingester: Ingester, replica: Replica, client: redis.Redis) -> None:
         self._ingester = ingester
+        self._replica = replica
         self._client = client
         self._requests, self._replies = PinnedConnection(client), PinnedConnection(client)
 
@@ -42,11 +44,8 @@ class IngesterWorker:
         request = _fetch_request(self._requests, request_name)
         if request is not None:
             reply = partial(_reply, self._replies, reply_to, source, request_name)
-            self._ingester.read(request, reply, _cancellation_check(self._client, request_name))
-
-    def maintain(self, flush: bool) -> None:
-        """Wake the maintenance thread."""
-        self._ingester.maintenance.wake(flush)
+            is_wanted = _cancellation_check(self._client, request_name)
+            self._ingester.read(request, reply, is_wanted, self._replica.why_not_reading)
 
 
 class ReadOutcome(StrEnum):

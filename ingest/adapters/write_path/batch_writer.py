@@ -21,7 +21,7 @@ from ingest.adapters.redis.keys import new_name, payload_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.redis.task_publisher import publish_task
 from ingest.adapters.write_path.redis_acks import ack_commands
-from ingest.ingester.committer import AddressedAck, WriteMessage
+from ingest.ingester.committer import AddressedAck, WriteMessage, WriteTarget
 
 log = structlog.get_logger(__name__)
 
@@ -63,7 +63,7 @@ class BatchWriter:
         self,
         line: PinnedConnection,
         queue: str,
-        commit: Callable[[Sequence[WriteMessage]], Sequence[AddressedAck]],
+        target: WriteTarget,
         retry_seconds: float = RETRY_SECONDS,
         pause_seconds: float = _PAUSE_SECONDS,
         before_acks: Callable[[], Command] | None = None,
@@ -71,7 +71,7 @@ class BatchWriter:
         """Create the writer. ``before_acks`` returns a command to send ahead of each group of acks."""
         self._line = line
         self._queue = queue
-        self._commit = commit
+        self._target = target
         self._retry_seconds = retry_seconds
         self._pause_seconds = pause_seconds
         self._before_acks = before_acks
@@ -126,7 +126,7 @@ class BatchWriter:
             [payloads] = self._execute(_fetch_command(more))
             group += _with_payloads(more, payloads)
             size_bytes += _size_bytes(payloads)
-        acks = self._commit(group)
+        acks = self._target.commit(group)
         self._stored_ahead = messages[1 : len(group)]
         if acks:
             self._send(acks)

@@ -120,7 +120,14 @@ class Cluster:
 
     def member(self, instance_id: str, zone: str = "", config: RingConfig | None = None) -> Lifecycler:
         """Return a started lifecycler."""
-        made = Lifecycler(self._connection(), config or self.config, instance_id, f"ingester.{instance_id}", zone)
+        made = Lifecycler(
+            self._connection(),
+            config or self.config,
+            instance_id,
+            f"ingester.{instance_id}",
+            zone,
+            before_change=lambda entry: None,
+        )
         self._lifecyclers.append(made)
         made.start()
         return made

@@ -334,7 +334,13 @@ def test_instances_without_heartbeats_are_forgotten_only_if_configured(cluster: 
 
 def test_an_invalid_configuration_is_rejected(server: Server, cluster: Cluster) -> None:
     with pytest.raises(RingConfigError, match="heartbeat period"):
-        Lifecycler(server.client(), replace(cluster.config, heartbeat_period_seconds=0.0), "a", "q")
+        Lifecycler(
+            server.client(),
+            replace(cluster.config, heartbeat_period_seconds=0.0),
+            "a",
+            "q",
+            before_change=lambda entry: None,
+        )
 
 
 def test_heartbeats_do_not_make_readers_rebuild_the_topology(cluster: Cluster) -> None:

@@ -35,7 +35,7 @@ def test_a_restart_publishes_its_new_address_and_zone_before_the_first_heartbeat
     assert first.leave(5)
     assert first.finish(5)
     started = time.monotonic()
-    again = Lifecycler(cluster.server.client(), config, "a", "elsewhere", "zone-b")
+    again = Lifecycler(cluster.server.client(), config, "a", "elsewhere", "zone-b", before_change=lambda entry: None)
     again.start()
     try:
         wait_until_active(again, 10)
@@ -54,7 +54,9 @@ def test_a_restart_publishes_its_new_address_and_zone_before_the_first_heartbeat
 def test_the_minimum_ready_duration_counts_from_the_first_healthy_check(cluster: Cluster) -> None:
     clock = Clock()
     config = replace(cluster.config, min_ready_seconds=1.0)
-    member = Lifecycler(cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock)
+    member = Lifecycler(
+        cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock, before_change=lambda entry: None
+    )
     member.start()
     try:
         wait_until_active(member, 10)
@@ -77,7 +79,9 @@ def test_without_a_minimum_duration_an_instance_is_ready_immediately(cluster: Cl
 def test_an_unreadable_ring_blocks_readiness_and_restarts_the_minimum_duration(cluster: Cluster) -> None:
     clock = Clock()
     config = replace(cluster.config, min_ready_seconds=1.0)
-    member = Lifecycler(cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock)
+    member = Lifecycler(
+        cluster.server.client(), config, "a", "ingester.a", clock_seconds=clock, before_change=lambda entry: None
+    )
     member.start()
     try:
         wait_until_active(member, 10)

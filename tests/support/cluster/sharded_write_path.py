@@ -78,7 +78,7 @@ class ShardedWritePath:
         for one in instances:
             committer = Committer(one, NullLog(), lambda codes: None, lambda error: None)
             name = self.redises.name_for(one)
-            writer = BatchWriter(PinnedConnection(self.client(name)), write_queue(one), committer.commit)
+            writer = BatchWriter(PinnedConnection(self.client(name)), write_queue(one), committer)
             queues.append(write_consumer(self._urls[name], write_queue(one), writer))
             queues[-1].start()
             self._stack.callback(queues[-1].close)

@@ -265,7 +265,15 @@ class InProcessDeployment:
             wal_checkpoint_bytes=256 * _MIB,
             min_free_disk_bytes=0,
         )
-        store = IngesterStore(config, self.now_ns, lambda: next(self._ulids), 7, lambda _: 365 * DAY_MS * _NS_PER_MS)
+        store = IngesterStore(
+            config,
+            self.now_ns,
+            lambda: next(self._ulids),
+            7,
+            lambda _: 365 * DAY_MS * _NS_PER_MS,
+            is_uploaded=lambda ulid: False,
+            on_samples=lambda earliest_ms: None,
+        )
         store.open()
         self.network.stores[ingester] = store
 

@@ -20,7 +20,15 @@ QUIET = "quiet"
 def main(directory: Path, first: int) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     config = StoreConfig("ingester-1", directory, 64 * MIB, 512 * MIB, 3600 * 10**9, 3000, 10_000, 0)
-    store = IngesterStore(config, lambda: 10**9, lambda: uuid.uuid4().hex[:26].upper(), 7, lambda tenant: 0)
+    store = IngesterStore(
+        config,
+        lambda: 10**9,
+        lambda: uuid.uuid4().hex[:26].upper(),
+        7,
+        lambda tenant: 0,
+        is_uploaded=lambda ulid: False,
+        on_samples=lambda earliest_ms: None,
+    )
     store.open()
     for number in itertools.count(first):
         assert store.commit([payload(number)]) == [STORED]

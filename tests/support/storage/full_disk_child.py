@@ -45,7 +45,13 @@ def main(directory: Path) -> None:
     numbers = itertools.count()
     config = StoreConfig("ingester-1", directory, 64 * MIB, 512 * MIB, 3600 * 10**9, MIB, 256 * MIB, 0)
     store = IngesterStore(
-        config, time.time_ns, lambda: f"01{next(numbers):024d}", hash_seed=7, window_ns_of=lambda tenant: 0
+        config,
+        time.time_ns,
+        lambda: f"01{next(numbers):024d}",
+        hash_seed=7,
+        window_ns_of=lambda tenant: 0,
+        is_uploaded=lambda ulid: False,
+        on_samples=lambda earliest_ms: None,
     )
     ingester = Ingester(
         "ingester-1",
@@ -64,7 +70,7 @@ def main(directory: Path) -> None:
     def write(number: int) -> int:
         record = push(Group(samples(main__work=1), number=number, time_ns=number), tenant=TENANT)
         payload = encode_record(record.tenant, 0, record.symbols, record.groups)
-        [(_, ack)] = ingester.write([WriteMessage(f"batch-{number}", "me", {"payload": payload})])
+        [(_, ack)] = ingester.committer.commit([WriteMessage(f"batch-{number}", "me", {"payload": payload})])
         return ack.codes["payload"][0]
 
     def read_series() -> int:
@@ -79,6 +85,7 @@ def main(directory: Path) -> None:
             ReadRequest(ReadOp.PROJECT, TENANT, matchers_to_json(()), 0, 1000, labels=["service_name"]),
             take,
             lambda: True,
+            lambda: "",
         )
         assert arrived.wait(30)
         assert isinstance(replies[0], ReadReply), replies[0]

@@ -91,7 +91,14 @@ class Installation:
             self.stores[owner].close()
         config = StoreConfig(owner, self.folder / owner, 64 * MIB, 512 * MIB, NS_PER_HOUR, MIB, 256 * MIB, 0)
         self.stores[owner] = IngesterStore(
-            config, lambda: self.now_ns, self.new_ulid, 7, lambda _: 2 * NS_PER_HOUR, self.files
+            config,
+            lambda: self.now_ns,
+            self.new_ulid,
+            7,
+            lambda _: 2 * NS_PER_HOUR,
+            self.files,
+            is_uploaded=lambda ulid: False,
+            on_samples=lambda earliest_ms: None,
         )
         self.stores[owner].open()
 

@@ -43,7 +43,14 @@ class Ingesters:
         }
         config = StoreConfig(instance=self.instance, directory=self.directory, **limits)
         store = IngesterStore(
-            config, lambda: self.now_ns, lambda: next(_ULIDS), 7, lambda tenant: self.window_ns, self.files
+            config,
+            lambda: self.now_ns,
+            lambda: next(_ULIDS),
+            7,
+            lambda tenant: self.window_ns,
+            self.files,
+            is_uploaded=lambda ulid: False,
+            on_samples=lambda earliest_ms: None,
         )
         self.opened = store.open()
         return store

@@ -115,16 +115,14 @@ def test_a_head_that_grew_too_large_is_sealed_and_the_next_push_opens_another(in
 
 def test_block_writer_is_notified_of_a_head_sealed_for_its_size(ingesters: Ingesters) -> None:
     store = ingesters.open()
-    reported: list[int] = []
-    store.on_sealed_for_size = lambda: reported.append(store.status().sealed_heads)
     store.commit([payload(0)])
     store.seal_all("test")
-    assert reported == []
+    assert not store.has_sealed_for_size
     ingesters.config = {"head_max_bytes": 1}
     store = ingesters.open()
-    store.on_sealed_for_size = lambda: reported.append(store.status().sealed_heads)
     store.commit([payload(1)])
-    assert reported == [2]
+    assert store.has_sealed_for_size
+    assert store.status().sealed_heads == 2
 
 
 def test_writes_are_rejected_as_overload_while_sealed_heads_fill_the_memory(ingesters: Ingesters) -> None:

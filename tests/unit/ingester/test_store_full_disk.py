@@ -43,6 +43,8 @@ def new_store(directory: Path, files: FaultyFiles, **config: int) -> IngesterSto
         hash_seed=7,
         window_ns_of=lambda tenant: 10**9,
         files=files,
+        is_uploaded=lambda ulid: False,
+        on_samples=lambda earliest_ms: None,
     )
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from ingest.adapters.cluster.ingester_process import NOTICE_SECONDS
-from ingest.adapters.cluster.replica_runner import guarded_write
+from ingest.adapters.write_path.guarded_committer import GuardedCommitter
 from ingest.ingester.committer import AddressedAck, Committer
 from ingest.profiles.record.acks import AckCode
 from ring.config import RingConfig
@@ -57,10 +57,13 @@ class SimulatedIngester:
         self.replica = Replica(
             self.store, config, lease, self._disk, archive, self, PUSH_DEADLINE_SECONDS, server.seconds
         )
-        self._lifecycler = Lifecycler(server, config, self.name, self.name, machine.zone, (), rng, server.seconds)
-        self._lifecycler.store, self._lifecycler.before_change = self.store, self.replica.sync
+        self._lifecycler = Lifecycler(
+            server, config, self.name, self.name, machine.zone, (), rng, server.seconds, before_change=self.replica.sync
+        )
+        self._lifecycler.store = self.store
         self._lifecycler._file_tokens, self._lifecycler._save_tokens = self._disk.load_tokens, self._disk.save_tokens
         self._committer = Committer(self.name, self, on_commit=lambda codes: None, on_crash=lambda error: None)
+        self._guarded_committer = GuardedCommitter(self._committer, self.replica, needs_lease=True)
         self.has_name = self.is_open = self._is_flush_requested = False
         self._replay_ticks = rng.choice((1, 1, 1, 4))
         self._clock_seconds = server.seconds
@@ -134,7 +137,7 @@ class SimulatedIngester:
     def consume(self) -> Sequence[AddressedAck]:
         """Store the queued pushes and hints."""
         messages = self.store.content.queues.pop(self.name, None)
-        acks = guarded_write(self.replica, self._committer.commit, messages) if messages else ()
+        acks = self._guarded_committer.commit(messages) if messages else ()
         if acks:
             self.store.record_commits(self.name, self.replica.commits)
         return acks

@@ -30,7 +30,7 @@ class FakeIngester:
         self.errors = {}  #: what the next uses of each command raise
         self.round_trips, self.commits, self.acked = [], [], []
         self.has_published = threading.Event()
-        self.writer = BatchWriter(self, "queue", self._commit, retry_seconds, pause_seconds=0.0)
+        self.writer = BatchWriter(self, "queue", self, retry_seconds, pause_seconds=0.0)
 
     def run_task(self):
         task = parse_push_message(self.messages.pop(0))
@@ -61,7 +61,7 @@ class FakeIngester:
                 self.acked.append(key)
         return 1
 
-    def _commit(self, messages):
+    def commit(self, messages):
         self.commits.append(list(messages))
         return [(one.batch_id, Ack(one.batch_id, "a", {})) for one in messages]
 
