@@ -1,70 +1,21 @@
 """The direct path of reads, which bypasses Celery's code because that would add a third to a small query.
 
 A read still has Celery's message format, since it shares its queue with other tasks, and general workers run it through
-Celery: version 2 of the task protocol, in the envelope of kombu's Redis transport.
+Celery.
 """
 
 from __future__ import annotations
 
-import os
-import socket
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable
 
 import kombu
 import msgspec
 
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.queue_consumer import ConsumerThread
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS, PinnedConnection
 
 READ_TASK = "ingest.read"
-_ORIGIN = f"gen{os.getpid()}@{socket.gethostname()}"
-_EMBED = {"callbacks": None, "errbacks": None, "chain": None, "chord": None}
-
-
-def read_message(task: str, args: Sequence[Any], queue: str) -> bytes:
-    """Return a message that makes a worker run ``task(*args)`` when it is LPUSHed to ``queue``.
-
-    ``args`` must be JSON-serializable. Celery stores no result for the task and never retries it.
-    """
-    task_id = os.urandom(16).hex()
-    envelope = {
-        "body": msgspec.json.encode([args, {}, _EMBED]),  # bytes become base64
-        "content-encoding": "utf-8",
-        "content-type": "application/json",
-        "headers": {
-            "lang": "py",
-            "task": task,
-            "id": task_id,
-            "root_id": task_id,
-            "parent_id": None,
-            "group": None,
-            "group_index": None,
-            "shadow": None,
-            "eta": None,
-            "expires": None,
-            "retries": 0,
-            "timelimit": [None, None],
-            "argsrepr": "",
-            "kwargsrepr": "",
-            "origin": _ORIGIN,
-            "ignore_result": True,
-            "replaced_task_nesting": 0,
-            "stamped_headers": None,
-            "stamps": {},
-        },
-        "properties": {
-            "correlation_id": task_id,
-            "reply_to": "",
-            "delivery_mode": 2,
-            "delivery_info": {"exchange": "", "routing_key": queue},
-            "priority": 0,
-            "body_encoding": "base64",
-            "delivery_tag": task_id,
-        },
-    }
-    return msgspec.json.encode(envelope)
 
 
 class ReadQueueConsumer(ConsumerThread):

@@ -18,9 +18,10 @@ import msgspec
 import redis
 
 from ingest.adapters.db.database import release_connection
-from ingest.adapters.read_path.direct_reads import READ_TASK, read_message
+from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.read_path.fair_queue import Slice, adding
 from ingest.adapters.read_path.priority import apply_priority
+from ingest.adapters.redis.celery_internals import read_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.querier.ports import BUCKET, CanDoWithout

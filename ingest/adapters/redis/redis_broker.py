@@ -14,25 +14,16 @@ import redis
 import structlog
 from kombu.utils.url import maybe_sanitize_url
 
-from ingest.adapters.redis.redis_connections import pool_options
+from ingest.adapters.redis.celery_internals import UrlChannel
 
 log = structlog.get_logger(__name__)
 
 #: Retry interval while Redis is unavailable.
 RECONNECT_SECONDS = 0.5
-#: The connection options that are taken from kombu. All other options come from the URL.
-_OPTIONS = (
-    "max_connections",
-    "socket_timeout",
-    "socket_connect_timeout",
-    "socket_keepalive",
-    "socket_keepalive_options",
-    "health_check_interval",
-)
 
 
-class Channel(kombu.transport.redis.Channel):
-    """A channel that derives its connection parameters from the URL."""
+class Channel(UrlChannel):
+    """A channel that works while Redis is full, and retains nothing per message."""
 
     def queue_bind(self, *args: Any, **options: Any) -> None:
         """Bind a queue, unless Redis is full: a worker must still start then, to drain it.
@@ -57,28 +48,6 @@ class Channel(kombu.transport.redis.Channel):
         except KeyError:
             return False
         return True
-
-    def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
-        named = {name: getattr(self, name) for name in _OPTIONS if getattr(self, name) is not None}
-        options = pool_options(self.connection.client.hostname, db=0, **named)
-        options["connection_class"] = self._class_of(options["connection_class"], asynchronous)
-        return options
-
-    def _class_of(self, base: type[Any], is_polled: bool) -> type[Any]:
-        """Return a connection class that does not reconnect on its own, and notifies kombu's poller when it
-        disconnects.
-        """
-        channel = self
-
-        class Connection(base):
-            renews_idle = False
-
-            def disconnect(self, *args: Any, **options: Any) -> None:
-                super().disconnect(*args, **options)
-                if is_polled and channel._registered:
-                    channel._on_connection_disconnect(self)
-
-        return Connection
 
 
 class Transport(kombu.transport.redis.Transport):

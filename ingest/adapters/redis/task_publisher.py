@@ -12,29 +12,19 @@ from collections.abc import Sequence
 from typing import Any
 
 import kombu
-import msgspec
 import redis
 from celery import Celery
 from kombu.transport import virtual
-from kombu.utils.json import JSONEncoder
 
+from ingest.adapters.redis.celery_internals import PipelineChannel
 from ingest.adapters.redis.redis_pipeline import Command
 
 #: Tasks are sent by name, so a publisher needs neither the workers' application nor the modules of their tasks.
 _app = Celery("phlareweb", set_as_current=False, fixups=[])
-_encoder = msgspec.json.Encoder(enc_hook=JSONEncoder().default)
-
-
-class _PipelineChannel(virtual.Channel):
-    pipeline: list[Command]
-
-    def _put(self, queue: str, message: dict[str, Any], **_options: Any) -> None:
-        """Enqueue a message. Every virtual transport of kombu implements this method."""
-        self.pipeline.append(("LPUSH", queue, _encoder.encode(message)))
 
 
 class _PipelineTransport(virtual.Transport):
-    Channel = _PipelineChannel
+    Channel = PipelineChannel
     driver_type = driver_name = "redis"
 
 

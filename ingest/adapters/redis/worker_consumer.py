@@ -7,12 +7,11 @@ from typing import Any
 
 import kombu
 import structlog
-from celery import signals
 from celery.worker.consumer import Consumer
-from celery.worker.request import Request
 from celery.worker.state import maybe_shutdown
 from vine import promise
 
+from ingest.adapters.redis.celery_internals import execute_message
 from ingest.adapters.redis.redis_broker import RECONNECT_SECONDS
 
 log = structlog.get_logger(__name__)
@@ -53,16 +52,7 @@ class WorkerConsumer(Consumer):
 
         The task finds ``headers`` in its request. This also works while the event loop is blocked or has stopped.
         """
-        request = Request(
-            message,
-            app=self.app,
-            hostname=self.hostname,
-            eventer=self._event_relay,
-            headers={**message.headers, **headers},
-        )
-        signals.task_received.send(sender=self, request=request)
-        request.send_event("task-received", name=request.name, args=request.argsrepr, kwargs=request.kwargsrepr)
-        request.execute_using_pool(self.pool)
+        execute_message(self, self.pool, message, self._event_relay, headers)
 
 
 class _EventRelay:

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import redis
 import structlog
 
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import new_name, payload_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.adapters.redis.task_publisher import publish_task

@@ -16,7 +16,7 @@ from typing import Any
 import redis
 import structlog
 
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import UNUPLOADED_KEY
 from ingest.polling_thread import PollingThread
 from ring.config import DEFAULT_NAME

@@ -6,7 +6,8 @@ import queue
 
 import pytest
 
-from ingest.adapters.read_path.direct_reads import READ_TASK, ReadQueueConsumer, read_message
+from ingest.adapters.read_path.direct_reads import READ_TASK, ReadQueueConsumer
+from ingest.adapters.redis.celery_internals import read_message
 from ingest.adapters.redis.queue_consumer import QueueConsumer
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from tests.support.cluster.tasks import broker, task_message

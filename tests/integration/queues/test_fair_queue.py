@@ -14,7 +14,7 @@ from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.read_path.fair_queue import Slice, take_turn
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker, ReadOutcome
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key, reply_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.ports import BUCKET

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.write_path.redis_queues import QueueInfo, RedisQueues
 from ingest.distributor.reroute import QueuesUnreachableError

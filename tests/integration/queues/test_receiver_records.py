@@ -17,7 +17,7 @@ from msgspec import structs
 from structlog.testing import capture_logs
 
 from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind, ReceiverTestRequest
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
 from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.notifier import AlertOrigin

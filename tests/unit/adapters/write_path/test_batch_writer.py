@@ -8,7 +8,7 @@ import threading
 import pytest
 import redis
 
-from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import payload_key
 from ingest.adapters.write_path import batch_writer
 from ingest.adapters.write_path.batch_writer import BatchWriter, parse_push_message
