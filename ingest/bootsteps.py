@@ -1,8 +1,7 @@
-"""Celery bootsteps that run an ingester, drain legacy queues, check storage and resend firing alerts.
+"""Celery bootsteps: they run an ingester, or prepare a general worker.
 
-The ingester step replays the WAL and joins the ring before the first message, and leaves the ring at shutdown. These
-are *worker* steps, because consumer steps restart whenever the broker connection drops. The steps depend on the pool,
-so they start before the consumer receives any message, and can still run tasks after it has stopped.
+These are *worker* steps, because consumer steps restart whenever the broker connection drops. The steps depend on the
+pool, so they start before the consumer receives any message, and can still run tasks after it has stopped.
 """
 
 from __future__ import annotations
@@ -13,12 +12,16 @@ from typing import Any, NoReturn
 
 import structlog
 from celery import bootsteps
-from celery.concurrency import solo
+from celery.concurrency import get_implementation, solo
+from celery.signals import worker_init
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
+from ingest.adapters.redis.own_queues import celery_name, requested_worker_queues
+from ingest.adapters.redis.queue_consumer import QueueConsumer, unacknowledged_queue
+from ingest.adapters.redis.task_pools import GeneralWorkerPool
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.jobs import periodic, rules
 from ingest.storage.files.errors import NewerFormatError
@@ -31,8 +34,31 @@ log = structlog.get_logger(__name__)
 POOL_MODULES = ("solo", "thread")
 
 
+@worker_init.connect
+def _configure_general_worker(sender: Any, **_kwargs: Any) -> None:
+    """Select the queues and the pool. Bootsteps are created after this, so it would be too late for them."""
+    if settings.ROLE != "worker":
+        return
+    requested = requested_worker_queues(sender.app)
+    sender.app.amqp.queues.select(sorted(requested or {celery_name(GENERAL_QUEUE), celery_name(BLOCKS_QUEUE)}))
+    if not _does_periodic_work(sender):
+        return
+    pool = _pool_name(sender)
+    if pool != "thread":
+        reason = "Periodic tasks share their state, so they run on threads of one process."
+        log.info("pool_replaced", pool=pool, reason=reason)
+    if pool == "solo":
+        sender.concurrency = 1
+    sender.pool_cls, sender.options["autoscale"] = GeneralWorkerPool, None
+    sender.prefetch_multiplier = 0  # no limit, or jobs that wait for the pool would keep periodic tasks in the queue
+
+
+def _pool_name(worker: Any) -> str:
+    return str(get_implementation(worker.pool_cls).__module__.rpartition(".")[2])
+
+
 def _does_periodic_work(worker: Any) -> bool:
-    return any(GENERAL_QUEUE.endswith(name) for name in worker.app.amqp.queues.consume_from)
+    return celery_name(GENERAL_QUEUE) in worker.app.amqp.queues.consume_from
 
 
 def _exit_as_duplicate(error: NameInUseError) -> NoReturn:
@@ -51,11 +77,11 @@ class IngesterStep(bootsteps.StartStopStep):
         A pool with child processes is rejected, because each child would have only part of the in-memory data.
         """
         super().__init__(parent, **kwargs)
-        pool = parent.pool_cls.__module__.rpartition(".")[2]
+        pool = _pool_name(parent)
         if pool not in POOL_MODULES:
             raise ImproperlyConfigured(
                 f"An ingester cannot run in the {pool} pool, because each child process would have only a "
-                "part of the ingester's in-memory data. Start the worker with -P solo (or -P threads)."
+                "part of the ingester's in-memory data. Start the worker with -P solo."
             )
         if not settings.INGEST.instance_id:
             raise ImproperlyConfigured("An ingester needs an instance id: set PHLARE_INSTANCE_ID.")
@@ -64,9 +90,13 @@ class IngesterStep(bootsteps.StartStopStep):
                 "PHLARE_INSTANCE_ID is used as a queue name, so it must consist of at most 200 letters, "
                 "digits or ._- characters. It must not begin with a dot or end with .read."
             )
+        if parent.hostname.startswith("celery@"):  # the default, which all ingesters of a host would share
+            parent.hostname = settings.INGEST.instance_id + parent.hostname.removeprefix("celery")
         self._process: IngesterProcess | None = None
-        # A thread pool would reorder the writes, and move their backlog from Redis into this process.
-        parent.pool_cls = solo.TaskPool
+        if pool != "solo":
+            reason = "A thread pool would reorder the writes, and move their backlog from Redis into this process."
+            log.info("pool_replaced", pool=pool, reason=reason)
+            parent.pool_cls = solo.TaskPool
 
     def start(self, parent: Any) -> None:
         """See :meth:`IngesterProcess.start`."""
@@ -99,6 +129,41 @@ class IngesterStep(bootsteps.StartStopStep):
     def terminate(self, parent: Any) -> None:
         """Treat a cold shutdown like a warm shutdown, because the WAL must be closed in either case."""
         self.stop(parent)
+
+
+class BlockReadsStep(bootsteps.StartStopStep):
+    """Gives block reads their own consumers in a worker that has other tasks too. Some of those wait for reads."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def __init__(self, parent: Any, **kwargs: Any) -> None:
+        super().__init__(parent, **kwargs)
+        self._consumers: list[QueueConsumer] = []
+
+    def start(self, parent: Any) -> None:
+        """Take the queue of block reads from the event loop, and start as many consumers as the concurrency says."""
+        app, blocks = parent.app, celery_name(BLOCKS_QUEUE)
+        if not (_does_periodic_work(parent) and blocks in app.amqp.queues.consume_from):
+            return
+        app.amqp.queues.deselect([blocks])
+        parent.consumer.threaded_queues.append(unacknowledged_queue(blocks))
+        parent.consumer.update_strategies()  # prepares the tasks, which Celery would do only once it is connected
+        for _ in range(parent.concurrency):
+            self._consumers.append(QueueConsumer(app.connection_for_read(), blocks, parent.consumer.run_message))
+            self._consumers[-1].start()
+
+    def close(self, parent: Any) -> None:
+        """Take no further reads."""
+        for consumer in self._consumers:
+            consumer.end()
+
+    def stop(self, parent: Any) -> None:
+        """Finish the running reads."""
+        self.close(parent)
+        while self._consumers:
+            self._consumers.pop().close()
+
+    terminate = stop
 
 
 class LegacyQueuesStep(bootsteps.StartStopStep):

@@ -66,5 +66,6 @@ if settings.ROLE == "ingester":
 if settings.ROLE in ("ingester", "worker"):
     app.steps["worker"].add("ingest.bootsteps:LegacyQueuesStep")
 if settings.ROLE == "worker":
+    app.steps["worker"].add("ingest.bootsteps:BlockReadsStep")
     app.steps["worker"].add("ingest.bootsteps:StorageStep")
     app.steps["worker"].add("ingest.bootsteps:RulesStep")

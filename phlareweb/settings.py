@@ -275,6 +275,10 @@ CELERY_ACCEPT_CONTENT = ["json"]
 CELERY_TASK_IGNORE_RESULT = True
 CELERY_RESULT_BACKEND = None
 CELERY_TASK_DEFAULT_QUEUE = "phlare.general"
+if ROLE in ("ingester", "worker"):
+    #: What a process consumes without the option -Q. An ingester's consumers add its read queue.
+    _queues = [f"ingester.{INGEST.instance_id}"] if ROLE == "ingester" else ["phlare.general", "phlare.blocks"]
+    CELERY_TASK_QUEUES = {name: {"exchange": name, "routing_key": name} for name in _queues}
 CELERY_TASK_ACKS_LATE = False
 #: No task is acknowledged late, so this only prevents a deprecation warning at each reconnect.
 CELERY_WORKER_CANCEL_LONG_RUNNING_TASKS_ON_CONNECTION_LOSS = True
@@ -285,6 +289,9 @@ CELERY_WORKER_CONSUMER = "ingest.adapters.redis.worker_consumer:WorkerConsumer"
 #: Only Celery's own tools need remote control and events: the ring tracks liveness, and ``/metrics`` has statistics.
 CELERY_WORKER_ENABLE_REMOTE_CONTROL = env.env_bool("PHLARE_CELERY_MONITORING_ENABLED", False)
 CELERY_WORKER_SEND_TASK_EVENTS = CELERY_WORKER_ENABLE_REMOTE_CONTROL
+#: With Celery's default names, another application in the same Redis database would command our workers.
+CELERY_CONTROL_EXCHANGE = "phlareweb"
+CELERY_EVENT_EXCHANGE = CELERY_EVENT_QUEUE_PREFIX = "phlarewebev"
 CELERY_TIMEZONE = "UTC"
 #: The in-memory scheduler: intervals restart with the process, and there is no state file to go stale.
 CELERY_BEAT_SCHEDULER = "ingest.adapters.cluster.beat_scheduler:MonotonicScheduler"
@@ -316,7 +323,7 @@ if INGEST.release_webhook:
         "options": {"queue": "phlare.general"},
     }
 if ROLE in ("ingester", "worker"):
-    CELERY_IMPORTS = ("ingest.tasks", "ingest.adapters.redis.inspect_commands")
+    CELERY_IMPORTS = ("ingest.tasks", "ingest.bootsteps", "ingest.adapters.redis.remote_control")
 
 # --------------------------------------------------------------------------------------------------------------- web
 

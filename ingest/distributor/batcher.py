@@ -27,6 +27,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Protocol
 
 from ingest.distributor.ports import Batch, Publisher, ReplicaSet
 from ingest.profiles.record.acks import Ack, AckCode
@@ -159,6 +160,19 @@ class _HintedBatch:
     sent_at_seconds: float
 
 
+class AckObserver(Protocol):
+    """Learns how promptly the ingesters acknowledge, apart from hints."""
+
+    @property
+    def deadline_seconds(self) -> float:
+        """The time after which an ack counts as missing."""
+
+    def ack_arrived(self, instance: str, seconds: float) -> None: ...
+
+    def ack_missing(self, instance: str, seconds: float) -> None:
+        """Called once per batch and ingester, when a later batch is sent. The ack may still arrive."""
+
+
 class Batcher:
     """Collects writes, publishes them in batches and routes the acks back. Thread-safe."""
 
@@ -170,10 +184,10 @@ class Batcher:
         max_outstanding_bytes: int,
         ttl_seconds: float,
         max_unresolved_batches: int = MAX_UNRESOLVED_BATCHES,
-        observe_ack: Callable[[str, float], None] = lambda instance, seconds: None,
+        observer: AckObserver | None = None,
     ) -> None:
-        """Create the batcher. ``observe_ack`` gets the ingester and the delay of each ack, except those of hints."""
-        self._observe_ack = observe_ack
+        self._observer = observer
+        self._within_deadline: deque[tuple[float, str]] = deque()  # the times and ids of the latest batches
         self._publisher = publisher
         self._new_batch_id = new_batch_id
         self._clock_seconds = clock_seconds
@@ -242,8 +256,8 @@ class Batcher:
     def deliver(self, ack: Ack) -> None:
         """Route one ingester's ack to the writes of its batch. Late and unknown acks are ignored."""
         sent = self._sent.get(ack.batch_id)
-        if sent is not None and ack.instance in sent.awaiting:
-            self._observe_ack(ack.instance, self._clock_seconds() - sent.sent_at_seconds)
+        if self._observer is not None and sent is not None and ack.instance in sent.awaiting:
+            self._observer.ack_arrived(ack.instance, self._clock_seconds() - sent.sent_at_seconds)
         self._count_ack(ack, is_late=False)
         if self._waiting:
             self._send()
@@ -326,12 +340,22 @@ class Batcher:
         size_bytes = sum(map(len, bodies.values()))
         with self._lock:
             self._forget_old()
+            if self._observer is not None:
+                self._report_missing_acks(self._observer, now_seconds)
+                self._within_deadline.append((now_seconds, batch_id))
             self._sent[batch_id] = _InflightBatch(
                 payloads, set(messages), set(hints), size_bytes, now_seconds, len(writes)
             )
         batch = Batch(batch_id, bodies, messages, hints)
         if excused := self._publisher.publish(batch):
             self.excuse(batch, excused)
+
+    def _report_missing_acks(self, observer: AckObserver, now_seconds: float) -> None:
+        while self._within_deadline and now_seconds - self._within_deadline[0][0] > observer.deadline_seconds:
+            sent_at_seconds, batch_id = self._within_deadline.popleft()
+            if (sent := self._sent.get(batch_id)) is not None:
+                for instance in sent.awaiting:
+                    observer.ack_missing(instance, now_seconds - sent_at_seconds)
 
     def _count_ack(self, ack: Ack, is_late: bool) -> None:
         """Count an ack.

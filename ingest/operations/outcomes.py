@@ -54,7 +54,7 @@ class RecentOutcomes:
     """What fails often enough to affect health."""
 
     failing: Mapping[str, Failures] = field(default_factory=dict)  #: of PUSHES and QUERIES
-    late_ingesters: frozenset[str] = frozenset()  #: their latest acks missed the push deadline
+    late_ingesters: frozenset[str] = frozenset()  #: their latest acks were late, or are missing
 
 
 def judge_outcomes(buckets: Sequence[Counts]) -> RecentOutcomes:
@@ -64,7 +64,7 @@ def judge_outcomes(buckets: Sequence[Counts]) -> RecentOutcomes:
         # The oldest bucket may precede the fault, and have many more requests.
         if failures := _failures(buckets, subject) or _failures(buckets[1:], subject):
             failing[subject] = failures
-    latest = {subject: bucket for bucket in buckets for subject, measure in bucket if measure == TOTAL}
+    latest = {subject: bucket for bucket in buckets for (subject, _), count in bucket.items() if count > 0}
     ingesters = latest.keys() - {PUSHES, QUERIES}
     return RecentOutcomes(failing, frozenset(name for name in ingesters if _failures([latest[name]], name)))
 
@@ -97,9 +97,17 @@ class OutcomeRecorder:
             self._counts[subject, MICROSECONDS] += round(seconds * 1e6)
             if failure is not None:
                 self._counts[subject, FAILED] += 1
-                repaired_seconds = self._repaired_seconds.get(subject)
-                if repaired_seconds is None or self._clock_seconds() - seconds > repaired_seconds:
-                    self._counts[subject, failure] += 1
+                self._count_unless_excused(subject, seconds, failure)
+
+    def record_missing(self, subject: str, seconds: float) -> None:
+        """Count an ack that has been awaited for ``seconds``. It affects health, but not the totals and latencies."""
+        with self._lock:
+            self._count_unless_excused(subject, seconds, FailureReason.DEADLINE)
+
+    def _count_unless_excused(self, subject: str, seconds: float, failure: FailureReason) -> None:
+        repaired_seconds = self._repaired_seconds.get(subject)
+        if repaired_seconds is None or self._clock_seconds() - seconds > repaired_seconds:
+            self._counts[subject, failure] += 1
 
     def defer(self, faulty: Collection[str]) -> None:
         """Replace a call of ``take`` while the buckets are unavailable. The outcomes keep their time."""

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from django.conf import settings
 
 from ingest.access.types import Scope
+from ingest.distributor.batcher import AckObserver
 from ingest.operations.outcomes import PUSHES, QUERIES, FailureReason, OutcomeRecorder
 
 #: It has no thread and no connection, so it can be created before a fork.
@@ -35,6 +36,15 @@ def record_shed_push(seconds: float) -> None:
     RECORDER.record(PUSHES, seconds, FailureReason.OVERLOAD)
 
 
-def record_ack(ingester: str, seconds: float) -> None:
-    is_late = seconds > settings.INGEST.push_deadline_seconds
-    RECORDER.record(ingester, seconds, FailureReason.DEADLINE if is_late else None)
+class AckRecorder(AckObserver):
+    """Counts the acks of ingesters against the deadline of pushes."""
+
+    @property
+    def deadline_seconds(self) -> float:
+        return float(settings.INGEST.push_deadline_seconds)
+
+    def ack_arrived(self, instance: str, seconds: float) -> None:
+        RECORDER.record(instance, seconds, FailureReason.DEADLINE if seconds > self.deadline_seconds else None)
+
+    def ack_missing(self, instance: str, seconds: float) -> None:
+        RECORDER.record_missing(instance, seconds)

@@ -61,7 +61,7 @@ from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
-from ingest.wiring.outcomes import record_ack
+from ingest.wiring.outcomes import AckRecorder
 from ingest.wiring.singleton import singleton
 from ingest.wiring.symbolization import get_native_names
 from ingest.wiring.tenants import get_redis_of_copies
@@ -264,7 +264,7 @@ def _batcher(publisher: Publisher) -> Batcher:
         clock_seconds=time.monotonic,
         max_outstanding_bytes=settings.INGEST.max_outstanding_bytes,
         ttl_seconds=settings.INGEST.payload_keep_seconds,
-        observe_ack=record_ack,
+        observer=AckRecorder(),
     )
 
 

@@ -18,6 +18,7 @@ from kombu.common import ignore_errors
 
 from ingest.adapters.read_path.direct_reads import READ_TASK, ReadQueueConsumer
 from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.redis.own_queues import celery_name, requested_worker_queues
 from ingest.adapters.redis.queue_consumer import ConsumerThread, QueueConsumer, unacknowledged_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.adapters.write_path.batch_writer import BatchWriter
@@ -33,11 +34,9 @@ class IngesterConsumers:
         """Create the consumers. The ``writers`` of the push queues and the ``clients`` are keyed by Redis name."""
         self._app, self._celery_consumer = worker.app, worker.consumer
         self._writers, self._clients = writers, clients
-        instance, prefix = settings.INGEST.instance_id, settings.RING.key_prefix
-        self._push_queue = write_queue(instance).removeprefix(prefix)
-        queues = self._app.amqp.queues
-        reads = read_queue(instance).removeprefix(prefix)
-        others = sorted(queues.consume_from.keys() - {self._push_queue, reads})
+        instance, queues = settings.INGEST.instance_id, self._app.amqp.queues
+        self._push_queue, reads = celery_name(write_queue(instance)), celery_name(read_queue(instance))
+        others = sorted(requested_worker_queues(self._app, self._push_queue, reads))
         queues.add(unacknowledged_queue(self._push_queue))
         queues.select([self._push_queue])
         self._celery_consumer.threaded_queues += map(unacknowledged_queue, (reads, *others))

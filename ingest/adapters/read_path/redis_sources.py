@@ -37,11 +37,12 @@ READ_BLOCKS_TASK = "ingest.read_blocks"
 
 
 class WireReply(msgspec.Struct, array_like=True):
-    """The wire format of a reply: a MessagePack array of source, error message (empty on success) and encoded body."""
+    """The wire format of a reply: a MessagePack array, whose later fields older versions omit and ignore."""
 
-    source: str
-    error: str
+    source: str  #: copied from the request
+    error: str  #: empty on success
     body: bytes
+    responder: str = ""  #: the id of the ingester that has executed the request
 
 
 #: How long a query waits for optional sources. This is long enough for a busy ingester to reply, but short enough that
@@ -201,6 +202,8 @@ class RedisSources:
                 if reply.source in fanout.stopped:
                     continue
                 fanout.unanswered.pop(reply.source, None)
+                if reply.responder not in ("", reply.source):
+                    return WireReply(reply.source, f"its queue is consumed by {reply.responder}", b"")
                 return reply
             for label in fanout.unanswered.keys() - fanout.stopped:
                 if _source_of(label) != BUCKET and self._has_stopped(label):
@@ -290,9 +293,12 @@ def _by_source(
     return found
 
 
-def send_reply(line: PinnedConnection, reply_to: str, source: str, reply: ReadReply | str, request_name: str) -> None:
+def send_reply(
+    line: PinnedConnection, reply_to: str, source: str, reply: ReadReply | str, request_name: str, responder: str = ""
+) -> None:
     """Send a reply and delete its request. The reply expires if the querier does not read it."""
-    wire = WireReply(source, reply, b"") if isinstance(reply, str) else WireReply(source, "", encode_reply(reply))
+    error, body = (reply, b"") if isinstance(reply, str) else ("", encode_reply(reply))
+    wire = WireReply(source, error, body, responder)
     line.ask(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),
         ("EXPIRE", reply_to, REPLY_TTL_SECONDS),

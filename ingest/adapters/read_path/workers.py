@@ -43,7 +43,7 @@ class IngesterWorker:
         """Fetch the request and queue it for a reader thread."""
         request = _fetch_request(self._requests, request_name)
         if request is not None:
-            reply = partial(_reply, self._replies, reply_to, source, request_name)
+            reply = partial(_reply, self._replies, reply_to, source, request_name, responder=self._ingester.instance)
             is_wanted = _cancellation_check(self._client, request_name)
             self._ingester.read(request, reply, is_wanted, self._replica.why_not_reading)
 
@@ -135,8 +135,10 @@ def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
         return None
 
 
-def _reply(line: PinnedConnection, reply_to: str, source: str, request_name: str, result: ReadReply | str) -> None:
+def _reply(
+    line: PinnedConnection, reply_to: str, source: str, request_name: str, result: ReadReply | str, responder: str = ""
+) -> None:
     try:
-        send_reply(line, reply_to, source, result, request_name)
+        send_reply(line, reply_to, source, result, request_name, responder)
     except redis.RedisError as error:
         log.warning("reply_not_sent", source=source, error=str(error))

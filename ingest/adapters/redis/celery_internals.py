@@ -13,7 +13,7 @@ from typing import Any
 import kombu
 import kombu.transport.redis
 import msgspec
-from celery import signals
+from celery import Celery, signals
 from kombu.transport import virtual
 from kombu.utils.json import JSONEncoder
 
@@ -150,3 +150,8 @@ def execute_message(consumer: Any, pool: Any, message: kombu.Message, eventer: A
     signals.task_received.send(sender=consumer, request=request)
     request.send_event("task-received", name=request.name, args=request.argsrepr, kwargs=request.kwargsrepr)
     request.execute_using_pool(pool)
+
+
+def pooled_task(app: Celery, args: Sequence[Any]) -> Any:
+    """Return the task that a pool is about to run, given the arguments of the pool's target function."""
+    return app.tasks[args[0]]

@@ -7,12 +7,14 @@ from typing import Any
 
 import kombu
 import structlog
+from celery.concurrency.base import BasePool, apply_target
 from celery.worker.consumer import Consumer
 from celery.worker.state import maybe_shutdown
 from vine import promise
 
 from ingest.adapters.redis.celery_internals import execute_message
 from ingest.adapters.redis.redis_broker import RECONNECT_SECONDS
+from ingest.adapters.redis.task_pools import DaemonPool, has_own_thread
 
 log = structlog.get_logger(__name__)
 
@@ -25,6 +27,7 @@ class WorkerConsumer(Consumer):
             worker_options = {**worker_options, "without_heartbeat": False}
         super().__init__(*args, worker_options=worker_options, task_events=task_events, **options)
         self._event_relay = _EventRelay(self)
+        self._inline_pool, self._daemon_pool = _InlinePool(), DaemonPool()
         #: The queues whose messages arrive through :meth:`run_message`.
         self.threaded_queues: list[kombu.Queue] = []
 
@@ -48,11 +51,19 @@ class WorkerConsumer(Consumer):
             super().cancel_active_requests()
 
     def run_message(self, message: kombu.Message, **headers: str) -> None:
-        """Run a task in the worker's pool, with Celery's signals, events and statistics. Thread-safe.
+        """Run a task in the calling thread, unless it has its own. Thread-safe.
 
         The task finds ``headers`` in its request. This also works while the event loop is blocked or has stopped.
         """
-        execute_message(self, self.pool, message, self._event_relay, headers)
+        task = self.app.tasks[message.headers["task"]]
+        pool = self._daemon_pool if has_own_thread(task) else self._inline_pool
+        execute_message(self, pool, message, self._event_relay, headers)
+
+
+class _InlinePool(BasePool):
+    """Celery's solo pool, without the signal that a new worker process has started."""
+
+    on_apply = staticmethod(apply_target)
 
 
 class _EventRelay:

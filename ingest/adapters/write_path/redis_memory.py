@@ -32,7 +32,8 @@ PERIOD_SECONDS = 1.0
 
 _FULL = Rejection(
     Reason.REDIS_FULL,
-    "Redis is nearly full because ingesters have a backlog of pushes; nothing was stored. Try again.",
+    "Redis is near its maxmemory, with queued pushes or the keys of another application; nothing was stored. "
+    "Try again.",
 )
 
 

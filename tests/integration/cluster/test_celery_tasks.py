@@ -10,6 +10,7 @@ from contextlib import closing
 import pytest
 import redis
 from celery import Celery
+from django.conf import settings
 
 from ingest.adapters.redis.keys import write_queue
 from tests.integration.ring.conftest import server  # noqa: F401
@@ -29,8 +30,8 @@ INGESTERS = ("a0", "b0", "c0")
 def cluster(tmp_path, server):  # noqa: F811
     """A monitored cluster, in which c0 has its queue in another database of Redis."""
     url = f"unix://{server.socket}"
-    settings = {"PHLARE_CELERY_MONITORING_ENABLED": "1", "PHLARE_QUEUE_REDIS_URLS": f"c={url}?db=1"}
-    with closing(ManualCluster(tmp_path, url, **settings)) as made:
+    variables = {"PHLARE_CELERY_MONITORING_ENABLED": "1", "PHLARE_QUEUE_REDIS_URLS": f"c={url}?db=1"}
+    with closing(ManualCluster(tmp_path, url, **variables)) as made:
         made.open(*INGESTERS)
         yield made
 
@@ -57,6 +58,7 @@ def inspect(cluster, command):
 
 def test_inspect_and_events_show_each_ingester_its_queues_and_its_writes(cluster):
     app = Celery(set_as_current=False, fixups=[])
+    app.conf.event_exchange = settings.CELERY_EVENT_EXCHANGE
     state = app.events.State()
 
     def writers():

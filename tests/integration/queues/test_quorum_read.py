@@ -34,6 +34,7 @@ REQUEST = ReadRequest(ReadOp.DIGESTS, "team-a", "[]", 0, 1)
 HANGS = "hangs"
 BREAKS = "breaks"
 RESPONDS = "answers"
+IS_IMPERSONATED = "another ingester responds"
 
 
 @contextmanager
@@ -52,6 +53,8 @@ def responding(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[st
             contacted.append(name)
             if behaviour[source] == RESPONDS:
                 send_reply(PinnedConnection(client), reply_to, name, ReadReply(rows=ord(name)), request)
+            elif behaviour[source] == IS_IMPERSONATED:
+                send_reply(PinnedConnection(client), reply_to, name, ReadReply(), request, responder="x")
             elif behaviour[source] == BREAKS:
                 send_reply(PinnedConnection(client), reply_to, name, "it broke", request)
         client.close()
@@ -138,3 +141,8 @@ def test_the_oldest_unuploaded_data_is_taken_over_all_ring_members(client: redis
     assert unuploaded.oldest_ms(SOURCES) == 200
     publish_oldest(client, "b", None)
     assert unuploaded.oldest_ms(SOURCES) == 300
+
+
+def test_a_reply_from_another_ingester_than_the_one_asked_is_an_error(server: Server, client: redis.Redis) -> None:
+    with responding(server, {"a": IS_IMPERSONATED, "b": RESPONDS, "c": RESPONDS}):
+        assert read(client) == {"a": "its queue is consumed by x", "b": ord("b"), "c": ord("c")}

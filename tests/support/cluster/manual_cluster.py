@@ -53,15 +53,18 @@ class ManualCluster:
     def close(self) -> None:
         self.stop(*self.running, how=signal.SIGKILL)
 
-    def start(self, *names: str, **settings: str) -> None:
+    def start(self, *names: str, options: Sequence[str] = (), **settings: str) -> None:
+        """Start processes. ``options`` of Celery replace those that select the pool and the queues."""
         for name in names:
             role = {"PHLARE_ROLE": name}
             if name == "web":
                 command = ["-m", "phlareweb.web_main", "--host=127.0.0.1", f"--port={self._port}", "--workers=1"]
+            elif name == "beat":
+                command = ["-m", "phlareweb.celery_main", "beat", "--pidfile="]
             elif name == "worker":
-                command = [*_WORKER, "-P", "threads", "-c", "2", "-Q", "phlare.general,phlare.blocks"]
+                command = [*_WORKER, *(options or ("-P", "threads", "-c", "2"))]
             else:
-                command = [*_WORKER, "-P", "solo", "-n", f"{name}@%h", "-Q", f"ingester.{name},ingester.{name}.read"]
+                command = [*_WORKER, *(options or ("-P", "solo"))]
                 role = {"PHLARE_ROLE": "ingester", "PHLARE_INSTANCE_ID": name, "PHLARE_ZONE": name[0]}
             self.running[name] = self._launch(name, command, {**self.environment, **role, **settings})
 

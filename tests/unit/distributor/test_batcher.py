@@ -6,6 +6,7 @@ import itertools
 import threading
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
+from types import SimpleNamespace
 
 import pytest
 
@@ -291,3 +292,17 @@ def test_while_redis_does_not_respond_one_push_waits_for_it_and_the_others_keep_
     assert len(wire.batches) == 1, "who has waited for so long does not go on with what others brought"
     assert batcher.wait(second.wait, 30)
     assert second.verdict is QuorumOutcome.FAILED_SERVER
+
+
+def test_an_ack_that_never_arrives_is_reported_once_after_its_deadline(wire: Wire, clock: Clock) -> None:
+    missing, numbers = [], itertools.count()
+    observer = SimpleNamespace(
+        deadline_seconds=5, ack_arrived=lambda *_: None, ack_missing=lambda *ack: missing.append(ack)
+    )
+    batcher = Batcher(wire, lambda: f"batch{next(numbers)}", clock, 1000, 60, observer=observer)
+    for clock.now, responders in ((0, "ab"), (4, "abc"), (6, "abc"), (20, "abc")):
+        batcher.submit([Write(b"record", THREE, PushWait(1))])
+        batch = wire.batches[-1]
+        for instance in responders:
+            batcher.deliver(Ack(batch.batch_id, instance, dict.fromkeys(batch.messages[instance], STORED)))
+    assert missing == [("c", 6)]

@@ -129,3 +129,14 @@ def test_congestion_neither_ends_readiness_nor_excuses_failures(report):
     assert faulty_subjects(congested) == set()
     full = IngesterReport(rejection="The disk is full.")
     assert not judge(facts(reports={"i0": report, "i1": full, "i2": full})).is_ready
+
+
+def test_an_ingester_whose_acks_are_missing_does_not_count_when_another_is_to_be_stopped() -> None:
+    recorder, (silent, *others) = OutcomeRecorder(lambda: 1000.0), RING.topology.ids
+    recorder.record_missing(silent, 6.0)
+    [bucket] = recorder.take(1000.0, ()).values()
+    found = facts(outcomes=judge_outcomes([bucket]))
+
+    assert bucket[silent, TOTAL] == 0, "the latency of acks is unaffected"
+    assert [cause.ingesters for cause in judge(found).causes] == [(silent,)]
+    assert all(stop_risks(found)[name] for name in others)

@@ -1,4 +1,4 @@
-"""Replaces those of Celery's ``inspect`` commands that would omit a queue or reveal a secret.
+"""Replaces those of Celery's remote commands that would omit a queue, reveal a secret, or divert or hold back tasks.
 
 Celery's configuration is Django's settings, with the URLs of Redis and of webhooks. Flower would show them all.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 import celery
-from celery.worker.control import inspect_command
+from celery.worker.control import control_command, inspect_command
 from django.conf import settings
 
 
@@ -40,3 +40,15 @@ def conf(state: Any, **_options: Any) -> dict[str, Any]:
 def report(state: Any) -> dict[str, str]:
     """Show the versions, for bug reports."""
     return {"ok": f"phlareweb {settings.VERSION}, Celery {celery.__version__}"}
+
+
+@control_command(name="add_consumer", alias="cancel_consumer")
+def change_queues(state: Any, **_options: Any) -> dict[str, str]:
+    """Reject the command: a worker would discard another application's tasks, or neglect its own."""
+    return {"error": "The queues of a phlareweb process follow from its role and its id, and cannot be changed."}
+
+
+@control_command()
+def rate_limit(state: Any, **_options: Any) -> dict[str, str]:
+    """Reject the command: a limited worker would take writes from their queue, but not store them."""
+    return {"error": "The tasks of phlareweb cannot be rate limited. Set the tenant's ingestion rate limit instead."}

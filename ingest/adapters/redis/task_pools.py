@@ -1,0 +1,68 @@
+"""Celery pools in which periodic tasks neither wait for other tasks nor hold them up."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from functools import partial
+from queue import SimpleQueue
+from typing import Any, Final
+
+import structlog
+from celery.concurrency import thread
+from celery.concurrency.base import BasePool, apply_target
+
+from ingest.adapters.redis.celery_internals import pooled_task
+
+log = structlog.get_logger(__name__)
+
+#: More than the periodic tasks can occupy if all hang, because each limits its own concurrent runs.
+_MAX_THREADS: Final = 64
+
+
+def has_own_thread(task: Any) -> bool:
+    """Return whether a task was declared with ``has_own_thread=True``."""
+    return bool(getattr(task, "has_own_thread", False))
+
+
+class DaemonPool(BasePool):
+    """Starts each task at once, on an idle thread or a new one.
+
+    A shutdown does not wait for these tasks. They may be waiting for reads that this worker no longer executes, and
+    their next run continues their work. Threads are reused because they hold connections.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(_MAX_THREADS)
+        self._tasks: SimpleQueue[Callable[[], None]] = SimpleQueue()
+        self._lock = threading.Lock()
+        self._threads = self._unfinished_tasks = 0
+
+    def on_apply(self, *args: Any, **options: Any) -> None:
+        with self._lock:
+            self._unfinished_tasks += 1
+            if self._threads < min(self._unfinished_tasks, _MAX_THREADS):
+                threading.Thread(target=self._work, name=f"periodic-{self._threads}", daemon=True).start()
+                self._threads += 1
+        self._tasks.put(partial(apply_target, *args, **options))
+
+    def _work(self) -> None:
+        while True:
+            try:
+                self._tasks.get()()
+            except Exception:  # Celery handles a task's own errors, so this one is from sending an event
+                log.exception("task_failed")
+            with self._lock:
+                self._unfinished_tasks -= 1
+
+
+class GeneralWorkerPool(thread.TaskPool):
+    """Celery's thread pool, whose size bounds only the tasks that need much memory, such as compaction jobs."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._daemons = DaemonPool()
+
+    def on_apply(self, target: Any, args: tuple[Any, ...], *more: Any, **options: Any) -> Any:
+        on_apply = self._daemons.on_apply if has_own_thread(pooled_task(self.app, args)) else super().on_apply
+        return on_apply(target, args, *more, **options)
