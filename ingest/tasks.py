@@ -1,7 +1,7 @@
 """The Celery tasks. Each task delegates to a use case.
 
-Acks and responses go to a Redis list per caller, so no result backend is needed. An ingester's reads, maintenance and
-slow commands continue on their own threads after the task has returned.
+Acks and responses go to a Redis list per caller, so no result backend is needed. A task returns only when its work is
+done, with two exceptions that reply by themselves: an ingester's reads, and its slow commands, which its stop awaits.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from ingest.adapters.write_path.batch_writer import BARRIER_TASK, WRITE_TASK, Pu
 from ingest.application import receivers
 from ingest.application.debuginfo import READ_DEBUGINFO_TASK
 from ingest.jobs import compaction, debuginfo, periodic
+from ingest.jobs.runs import JobFailedError
 from ingest.wiring import ingester, processes
 from ring.core.desc import MAIN_REDIS
 
@@ -29,6 +30,9 @@ COMPACT_TASK = "ingest.compact"
 WATCH_TASK = "ingest.watch_releases"
 RULES_TASK = "ingest.evaluate_rules"
 FINDINGS_TASK = "ingest.judge_attention"
+
+#: Declares a task that neither waits for the worker's pool nor occupies it. See ``task_pools``.
+_task_with_own_thread = partial(shared_task, ignore_result=True, has_own_thread=True, throws=(JobFailedError,))
 
 
 @shared_task(name=WRITE_TASK, ignore_result=True, bind=True)
@@ -54,12 +58,10 @@ def read(source: str, request_name: str, reply_to: str) -> None:
     ingester.get_ingester_worker().read(source, request_name, reply_to)
 
 
-@shared_task(name=MAINTAIN_TASK, ignore_result=True)
+@_task_with_own_thread(name=MAINTAIN_TASK)
 def maintain(flush: bool) -> None:
     """Seal this ingester's heads that are due, and upload blocks. With ``flush``, all heads are sealed."""
-    periodic.watch_clock()
-    processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
-    ingester.get_ingester().maintenance.wake(flush)
+    periodic.maintain_ingester(flush)
 
 
 @shared_task(name=CONTROL_TASK, ignore_result=True)
@@ -76,50 +78,49 @@ def read_blocks(source: str, request_name: str, reply_to: str) -> None:
     processes.get_block_worker().read(source, request_name, reply_to)
 
 
-@shared_task(name=TICK_TASK, ignore_result=True)
+@_task_with_own_thread(name=TICK_TASK)
 def tick() -> None:
     """Trigger maintenance on every ingester in the ring, and handle the queues of ingesters that have left."""
     periodic.tick()
 
 
-@shared_task(name=RETAIN_TASK, ignore_result=True)
+@_task_with_own_thread(name=RETAIN_TASK)
 def retain() -> None:
-    """Add missing blocks to the catalogue, then mark and delete blocks that are past their retention period."""
-    periodic.repair_catalogue()
+    """Audit a part of the bucket, then mark and delete blocks that are past their retention period."""
     periodic.retain()
 
 
-@shared_task(name=COMPACT_TASK, ignore_result=True)
+@_task_with_own_thread(name=COMPACT_TASK)
 def compact() -> None:
     """Plan compaction jobs and send them to workers."""
     periodic.compact()
 
 
-@shared_task(name=WATCH_TASK, ignore_result=True)
+@_task_with_own_thread(name=WATCH_TASK)
 def watch_releases() -> None:
     """Send messages about new releases to the operator's webhook."""
     periodic.watch_releases()
 
 
-@shared_task(name=RULES_TASK, ignore_result=True)
+@_task_with_own_thread(name=RULES_TASK)
 def evaluate_rules() -> None:
     """Evaluate the rules that are due, and send alert notifications."""
     periodic.evaluate_rules()
 
 
-@shared_task(name=FINDINGS_TASK, ignore_result=True)
+@_task_with_own_thread(name=FINDINGS_TASK)
 def judge_findings() -> None:
     """Scan the tenants' profiles for findings."""
     periodic.judge_findings()
 
 
-@shared_task(name=TEST_TASK, ignore_result=True)
+@_task_with_own_thread(name=TEST_TASK)
 def test_receiver(order_name: str, reply_to: str) -> None:
     """Send a test notification to an alert or release receiver."""
     receivers.carry_out_test(order_name, reply_to)
 
 
-@shared_task(name=compaction.JOB_TASK, ignore_result=True)
+@shared_task(name=compaction.JOB_TASK, ignore_result=True, throws=(JobFailedError,))
 def compact_job(job: int) -> None:
     """Run one compaction job."""
     compaction.carry_out(job)

@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $value }} compaction jobs failed and were quarantined"
           runbook: docs/how-to/runbook.md#phlaremergesfail
+      - alert: PhlareDutyOverdue
+        expr: max by (duty, ingester) (phlare_duty_overdue) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The duty {{ $labels.duty }} is overdue {{ with $labels.ingester }}on {{ . }}{{ end }}"
+          runbook: docs/how-to/runbook.md#phlaredutyoverdue
       - alert: PhlareRetentionStopped
         expr: time() - max(phlare_retention_last_success_timestamp_seconds) > 3600
         for: 10m

@@ -13,8 +13,10 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from ingest.access.types import Scope
+from ingest.application.health_status import get_health_watch
 from ingest.application.own_metrics import collected
 from ingest.distributor.types import Outcome, PushResult
+from ingest.operations.duties import DutyState
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
@@ -122,7 +124,7 @@ def exposition(accept: str) -> tuple[bytes, str]:
     """
     families = collected()
     page = CollectorRegistry()
-    page.register(_Families([*families, *_write_de_amplification(families), *_limits()]))
+    page.register(_Families([*families, *_write_de_amplification(families), *_limits(), _overdue_duties()]))
     encode, content_type = choose_encoder(accept)
     return encode(page), content_type
 
@@ -150,6 +152,16 @@ class _Families(Collector):
     def collect(self) -> list[Metric]:
         """Return all metrics."""
         return self._families
+
+
+def _overdue_duties() -> Metric:
+    """Return whether each duty is overdue. A duty whose state is unknown has no sample."""
+    text = "Whether work has been waiting for longer than the duty's deadline without a success."
+    overdue = GaugeMetricFamily("phlare_duty_overdue", text, labels=["duty", "ingester"])
+    for status in get_health_watch().facts.duties:
+        if status.state is not DutyState.UNKNOWN:
+            overdue.add_metric([status.duty.value, status.ingester], status.is_overdue)
+    return overdue
 
 
 def _limits() -> list[Metric]:

@@ -19,6 +19,7 @@ from ingest.operations.disk_forecast import DiskForecast, advice_for
 from ingest.operations.facts import Service
 from ingest.operations.health import Component, Health, worst
 from ingest.operations.health_status import HealthState
+from ingest.text.units import elapsed
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
 #: Maps the overall state to a component health. Components have no "degraded" state.
@@ -43,6 +44,7 @@ def status_document() -> dict[str, Any]:
         "health": worst([_HEALTH[verdict.state], *(one.health for one in components)]).value,
         "verdict": verdict.as_json(),
         "components": [asdict(one) for one in components],
+        "duties": [{**asdict(status), "state": status.state} for status in get_health_watch().facts.duties],
         "disks": [asdict(disk) | {"days_left": disk.days_left, "summary": disk.summary} for disk in disks],
         "disk_advice": advice_for(disks),
         "own_metrics_tenant": settings.INGEST.own_metrics_tenant,
@@ -69,6 +71,7 @@ def status_text(document: Mapping[str, Any]) -> str:
         f"phlareweb {document['version']}, {document['health']}, up {document['uptime_seconds']:.0f} s",
         *document["verdict"]["lines"],
         *("  ".join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[-1]]) for row in rows),
+        *map(_duty_line, document["duties"]),
         *(f"disk of {disk['name']}: {disk['summary']}" for disk in document["disks"]),
         *filter(None, [document["disk_advice"]]),
     ]
@@ -78,3 +81,10 @@ def status_text(document: Mapping[str, Any]) -> str:
 def _cells(one: Mapping[str, Any]) -> tuple[str, ...]:
     latency = "" if one["latency_ms"] is None else f"{one['latency_ms']:.1f} ms"
     return (one["name"], one["kind"], one["health"], latency, one["detail"])
+
+
+def _duty_line(duty: Mapping[str, Any]) -> str:
+    name = f"{duty['duty']} of {duty['ingester']}" if duty["ingester"] else duty["duty"]
+    age_seconds = duty["success_age_seconds"]
+    success = "no success on record" if age_seconds is None else f"last success {elapsed(int(age_seconds))} ago"
+    return f"duty {name}: {duty['state']}, {success}, deadline {elapsed(int(duty['deadline_seconds']))}"

@@ -7,13 +7,15 @@ from collections.abc import Callable
 from functools import partial
 
 import redis
+from django.conf import settings
 
 from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster import service_checks
 from ingest.adapters.cluster.ingester_status import report_from_status
 from ingest.adapters.cluster.ring_view import InstanceCard
 from ingest.adapters.db.database import release_connection
-from ingest.application.health_status import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds
+from ingest.application.health_status import START_SECONDS, get_health_watch, uptime_seconds
+from ingest.operations.duties import tick_patience_seconds
 from ingest.operations.health import Component, ComponentCheck, HealthChecks
 from ingest.operations.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
@@ -40,7 +42,9 @@ def get_health_checks() -> HealthChecks:
         ComponentCheck(
             "beat and worker",
             "process",
-            partial(service_checks.check_periodic_runs, client, TICK_TTL_SECONDS, patience_seconds()),
+            partial(
+                service_checks.check_periodic_runs, client, TICK_TTL_SECONDS, tick_patience_seconds(settings.INGEST)
+            ),
             is_timed=False,
         ),
         ComponentCheck("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),

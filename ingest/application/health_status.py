@@ -25,6 +25,7 @@ from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queu
 from ingest.application.access import access_problems
 from ingest.clock import unix_ms
 from ingest.jit import compilation
+from ingest.operations.duties import DutyStatus, tick_patience_seconds
 from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
 from ingest.operations.health import ComponentCheck, Health, HealthChecks
 from ingest.operations.health_status import HealthState, HealthStatus, faulty_subjects, judge, judge_without
@@ -46,9 +47,6 @@ from ring.redis_store import RedisRingStore
 
 #: For this long after a process starts, missing components are assumed to be starting too.
 START_SECONDS = 60.0
-#: The number of periodic runs that may be missed before the scheduler or worker counts as down, and the maximum
-#: duration of one run.
-_ROUNDS, _ROUND_SECONDS = 3, 15.0
 _LOADING = "The numeric kernels are being loaded."
 _COMPILING = "The numeric kernels are being compiled. This takes a minute or two and happens once per version."
 
@@ -62,11 +60,6 @@ def uptime_seconds() -> float:
 @singleton
 def _get_started_seconds() -> float:
     return time.monotonic()
-
-
-def patience_seconds() -> float:
-    """Return the number of seconds without a periodic run after which the scheduler or worker counts as down."""
-    return float(_ROUNDS * settings.INGEST.tick_seconds + _ROUND_SECONDS)
 
 
 # ------------------------------------------------------------------------------------------------------- web process
@@ -112,7 +105,7 @@ def _get_health_probe() -> HealthProbe:
         processes.get_ring(),
         processes.get_redis(),
         Outages(_service_checks(), time.monotonic, unix_ms),
-        PeriodicWork(TICK_TTL_SECONDS, patience_seconds()),
+        PeriodicWork(TICK_TTL_SECONDS, tick_patience_seconds(settings.INGEST)),
         settings.INGEST.max_queue_messages,
     )
 
@@ -187,6 +180,7 @@ def collect_once() -> HealthFacts:
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), unix_ms(), False
     reports: Mapping[str, IngesterReport] = {}
+    duties: tuple[DutyStatus, ...] = ()
     several, roster, outcomes = None, NO_ROSTER, RecentOutcomes()
     try:
         stored = RedisRingStore(client, config.name).load()
@@ -195,7 +189,10 @@ def collect_once() -> HealthFacts:
         statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
         reports = statuses.reports
         outcomes = judge_outcomes(list(read_buckets(client, HEALTH_BUCKETS).values()))
-        outages |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(statuses, unix_ms())
+        outages |= PeriodicWork(TICK_TTL_SECONDS, tick_patience_seconds(settings.INGEST), listens_anew=False).away(
+            statuses, unix_ms()
+        )
+        duties = statuses.duties(outages)
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
             several.poll()
@@ -216,6 +213,7 @@ def collect_once() -> HealthFacts:
         storage=storage.facts(),
         roster=roster,
         outcomes=outcomes,
+        duties=duties,
     )
     return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 

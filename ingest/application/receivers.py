@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -169,10 +168,12 @@ def send_test(receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
 
 
 def carry_out_test(order_name: str, reply_to: str) -> None:
-    """Test a receiver, unless the caller has timed out. Runs in a new thread, because the receiver may hang."""
+    """Test a receiver and reply with the result, unless the caller has timed out."""
     request = _get_receiver_records().take_test(order_name)
     if request is not None:
-        threading.Thread(target=_test, args=(request, reply_to), name=f"test-{request.receiver}", daemon=True).start()
+        result = _tested(request)
+        log.info("receiver_tested", receiver=request.receiver, by=request.by, problem=result.problem)
+        send_reply(get_redis(), reply_to, msgspec.json.encode(result))
 
 
 def _tested(request: ReceiverTestRequest) -> DeliveryResult:
@@ -191,12 +192,6 @@ def _tested(request: ReceiverTestRequest) -> DeliveryResult:
             problem="No Alertmanager is configured.", advice="Load a configuration with mimirtool or Grafana."
         )
     return get_sender().send_test(endpoint, request, settings.INGEST.site_url, unix_ms())
-
-
-def _test(request: ReceiverTestRequest, reply_to: str) -> None:
-    result = _tested(request)
-    log.info("receiver_tested", receiver=request.receiver, by=request.by, problem=result.problem)
-    send_reply(get_redis(), reply_to, msgspec.json.encode(result))
 
 
 @singleton

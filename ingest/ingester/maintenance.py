@@ -11,6 +11,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
@@ -81,6 +82,10 @@ class Maintenance:
         self._failures = 0
         self._round_lock = threading.Lock()
         self.last_upload_seconds: float | None = None
+        #: Monotonic times of the last uploaded block or complete cycle, and of that or the start of the thread.
+        self.last_success_seconds: float | None = None
+        self.waiting_since_seconds: float | None = None
+        self._next_cycle: Future[bool] = Future()
         self.is_upload_failing = False
         #: The tenants whose last upload failed, the least recently tried first.
         self.failing_tenants: tuple[str, ...] = ()
@@ -91,12 +96,15 @@ class Maintenance:
 
     def start(self) -> None:
         """Start the thread."""
+        self.waiting_since_seconds = time.monotonic()
         self._thread.start(after_seconds=self._config.interval_seconds)
 
-    def wake(self, flush: bool = False) -> None:
-        """Trigger a cycle now. With ``flush``, the cycle seals every head regardless of its age."""
+    def wake(self, flush: bool = False) -> Future[bool]:
+        """Trigger a cycle now, and return whether it succeeds. With ``flush``, it seals every head of any age."""
         self._flush_requested |= flush
+        cycle = self._next_cycle
         self._thread.wake()
+        return cycle
 
     def close(self) -> None:
         """Stop the thread, after finishing the blocks that are being written or uploaded."""
@@ -124,6 +132,8 @@ class Maintenance:
             self.is_failure_confined &= len(failures) == 1
             if failures:
                 log.warning("maintenance_failed", errors=failures)
+            else:
+                self._note_success()
             return not failures
 
     def _steps(self, flush: bool) -> tuple[Callable[[], None], ...]:
@@ -217,6 +227,7 @@ class Maintenance:
     def _note_shipped(self, block: Block, shipped: UploadStats) -> None:
         self._store.blocks.mark_uploaded(block.directory)
         self.last_upload_seconds = time.time()
+        self._note_success()
         self._on_shipped(shipped)
         log.info(
             "block_uploaded",
@@ -225,6 +236,9 @@ class Maintenance:
             objects=shipped.objects_put,
             bytes=shipped.bytes_put,
         )
+
+    def _note_success(self) -> None:
+        self.last_success_seconds = self.waiting_since_seconds = time.monotonic()
 
     def _evict(self) -> None:
         doomed = self._store.blocks.evictable(time.time() - self._config.local_retention_seconds)
@@ -249,8 +263,14 @@ class Maintenance:
                 log.info("checkpoint_written", log=head_log.name, checkpoint=plan.number, freed_bytes=freed)
 
     def _poll(self) -> float:
+        cycle, self._next_cycle = self._next_cycle, Future()
         flush, self._flush_requested = self._flush_requested, False
-        self._failures = 0 if self.round(flush) else self._failures + 1
+        has_succeeded = False
+        try:
+            has_succeeded = self.round(flush)
+        finally:
+            cycle.set_result(has_succeeded)
+        self._failures = 0 if has_succeeded else self._failures + 1
         if not self._failures:
             return self._config.interval_seconds
         return float(min(FIRST_RETRY_SECONDS * 2 ** min(self._failures - 1, 20), self._config.retry_max_seconds))

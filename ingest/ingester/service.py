@@ -92,6 +92,10 @@ class IngesterStatus:
     shutdown_prepared: bool = False  #: whether the next stop uploads everything and unregisters
     failing_tenants: tuple[str, ...] = ()  #: whose last upload failed
     write_stall_seconds: float = 0.0  #: for how long writes have been waiting without any being finished
+    write_age_seconds: float | None = None  #: since a record was last stored; None if there was none since the start
+    upload_age_seconds: float | None = None  #: since the last uploaded block or complete maintenance cycle
+    upload_wait_seconds: float | None = None  #: the same, or since maintenance began; None before that
+    upload_deadline_seconds: float = 0.0
 
     def as_dict(self) -> dict[str, object]:
         return asdict(self)
@@ -126,6 +130,7 @@ class Ingester:
         self._replay_started = 0.0
         self._last_progress = 0.0
         self._stored_profiles = 0
+        self._last_commit_seconds: float | None = None
         self._rate = Rate()
         self._lock = threading.Lock()
 
@@ -252,6 +257,9 @@ class Ingester:
             stored_profiles=stored,
             stored_profiles_per_second=self._rate.note(stored, time.monotonic()),
             last_error=self.maintenance.last_error,
+            write_age_seconds=_age_seconds(self._last_commit_seconds),
+            upload_age_seconds=_age_seconds(self.maintenance.last_success_seconds),
+            upload_wait_seconds=_age_seconds(self.maintenance.waiting_since_seconds),
             replayed_bytes=self._replayed_bytes,
             replay_total_bytes=self._replay_total_bytes,
             **asdict(self._store.status()),
@@ -290,7 +298,9 @@ class Ingester:
                 return result
 
     def _committed(self, codes: list[bytes]) -> None:
-        self._stored_profiles += sum(payload_codes.count(AckCode.STORED) for payload_codes in codes)
+        if stored := sum(payload_codes.count(AckCode.STORED) for payload_codes in codes):
+            self._stored_profiles += stored
+            self._last_commit_seconds = time.monotonic()
         self._on_commit(codes)
         if self._store.has_sealed_for_size:  # frees the memory of those heads soon
             self.maintenance.wake()
@@ -307,3 +317,7 @@ class Ingester:
                 of_megabytes=total_bytes >> 20,
                 megabytes_a_second=round((done_bytes >> 10) / 1024 / (now - self._replay_started), 1),
             )
+
+
+def _age_seconds(monotonic_seconds: float | None) -> float | None:
+    return None if monotonic_seconds is None else round(time.monotonic() - monotonic_seconds, 3)

@@ -63,15 +63,15 @@ _HISTORY: Final = _Sweep("history", 3600)
 _RECENT: Final = _Sweep("recent", 600)
 
 
-def audit_step() -> None:
+def audit_step() -> bool:
     """Compare one page of the bucket with the catalogue, and the recent uploads if they are due.
 
-    Returns normally if that succeeded, nothing is due, or another worker has the turn. Raises MismatchError,
+    Returns False if another worker has the turn, whose step may yet fail or hang. Raises MismatchError,
     UnavailableError, StorageError, redis.RedisError and django.db.DatabaseError.
     """
     client = processes.get_redis()
     if not client.set(_TURN_KEY, "", ex=_TURN_SECONDS, nx=True):
-        return
+        return False
     pause_ms = 0
     try:
         renew()
@@ -81,6 +81,7 @@ def audit_step() -> None:
     finally:
         release_connection()
         client.pexpire(_TURN_KEY, pause_ms)
+    return True
 
 
 def _advance_sweeps(client: redis.Redis) -> None:

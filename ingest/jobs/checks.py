@@ -1,9 +1,10 @@
-"""Runs the checks on a worker. Each lane has its own threads, and so has the step from findings to messages."""
+"""Runs the checks on a worker, lane by lane. The step from findings to messages has a lane too."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Hashable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import cache, lru_cache, partial
 from typing import Final
@@ -13,6 +14,7 @@ from django.conf import settings
 
 from ingest.adapters.alerting import destination_records, finding_records, incident_records
 from ingest.adapters.alerting.check_metrics import observe_check
+from ingest.adapters.cluster.duty_records import record_success
 from ingest.adapters.read_path.priority import BackgroundReads, in_background
 from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState
@@ -29,8 +31,9 @@ from ingest.insights.findings.findings import Sparkline, Values
 from ingest.insights.findings.scope import CheckSources
 from ingest.insights.findings.watch import SLICE_SECONDS, CheckRun
 from ingest.jobs import incidents
+from ingest.operations.duties import Duty
 from ingest.operations.job_lane import JobLane
-from ingest.operations.periodic import BackgroundRunner
+from ingest.operations.periodic import CoalescingRunner
 from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.reasons import Reason
@@ -63,14 +66,24 @@ _OVERDUE_INTERVALS: Final = 5
 _INCIDENTS: Final = "incidents"
 
 
-def start_round(with_analysis: bool) -> None:
-    """Start the checks that are due. Each lane then starts those that need its results.
+def run_lanes(with_analysis: bool) -> bool:
+    """Run the checks that are due, wait for them, and return whether all succeeded.
 
-    Without ``with_analysis``, only the short checks for deaths, outages and hangs run.
+    Without ``with_analysis``, only the short checks for deaths, outages and hangs run. While a lane is slow, later
+    tasks run the other lanes.
     """
-    _start(Lane.TICK)
+    started: list[Future[bool]] = []
+    results = [_run_lane(Lane.TICK, started), _run_lane(_INCIDENTS, started)]
     if with_analysis:
-        _start(Lane.MINUTE)
+        jobs_before = len(started)
+        results.append(_run_lane(Lane.MINUTE, started))
+        if len(started) > jobs_before:
+            results.append(_run_lane(_INCIDENTS, started))
+        if all(results):
+            record_success(processes.get_redis(), Duty.CHECKS)
+        results.append(_run_lane(Lane.BACKGROUND, started))
+    results += [job.result() for job in started]
+    return False not in results
 
 
 def are_checks_running() -> bool:
@@ -79,53 +92,57 @@ def are_checks_running() -> bool:
     return finding_records.have_run((Lane.TICK, Lane.MINUTE, _INCIDENTS), checks, unix_ms() - _overdue_ms())
 
 
-def _start(lane: str) -> None:
-    _get_lane_runners()[lane].start_round()
-
-
 @singleton
-def _get_lane_runners() -> dict[str, BackgroundRunner]:
-    return {lane: _new_lane_runner(lane) for lane in (*Lane, _INCIDENTS)}
+def _get_lanes() -> dict[str, tuple[CoalescingRunner, JobLane]]:
+    patience_seconds = dict.fromkeys((*Lane, _INCIDENTS), _PATIENCE_SECONDS)
+    patience_seconds[Lane.BACKGROUND] = _BACKGROUND_PATIENCE_SECONDS
+    return {lane: (CoalescingRunner(), JobLane(lane, seconds)) for lane, seconds in patience_seconds.items()}
 
 
-def _new_lane_runner(lane: str) -> BackgroundRunner:
-    jobs = JobLane(lane, _BACKGROUND_PATIENCE_SECONDS if lane == Lane.BACKGROUND else _PATIENCE_SECONDS)
-    return BackgroundRunner(f"findings-{lane}", partial(_run_round, lane, jobs))
+def _run_lane(lane: str, started: list[Future[bool]]) -> bool | None:
+    """Go through a lane's jobs and add them to ``started``. Return whether that succeeded, or None if it is skipped."""
+    runner, jobs = _get_lanes()[lane]
+    has_succeeded = False
+
+    def run_round() -> None:
+        nonlocal has_succeeded
+        with _retried_later():
+            for key, job in _due_jobs(lane):
+                started.append(jobs.run(key, job))
+            is_complete = jobs.end_round(_overdue_ms() / 1000)
+            if is_complete and lane != Lane.BACKGROUND:
+                finding_records.record_round(lane, unix_ms())
+            has_succeeded = is_complete
+
+    return has_succeeded if runner.run(run_round) else None
 
 
-def _run_round(lane: str, jobs: JobLane) -> None:
+def _due_jobs(lane: str) -> Iterator[tuple[Hashable, Callable[[], None]]]:
+    """Yield a lane's jobs with their keys. Which jobs are due can depend on the results of the earlier ones."""
     since_ms = unix_ms() - _ACTIVE_MS
-    with _retried_later():
-        # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
-        tenants = finding_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
-        if lane == _INCIDENTS:
-            unsettled = incident_records.unsettled_tenants()
-            for tenant in sorted({*tenants, *unsettled}):
-                jobs.run(tenant, partial(incidents.follow, tenant, tenant in tenants, tenant in unsettled))
-        else:
-            _run_checks(Lane(lane), jobs, tenants)
-        if jobs.end_round(_overdue_ms() / 1000) and lane != Lane.BACKGROUND:
-            finding_records.record_round(lane, unix_ms())
+    # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
+    tenants = finding_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
+    if lane != _INCIDENTS:
+        yield from _due_checks(Lane(lane), tenants)
+        return
+    unsettled = incident_records.unsettled_tenants()
+    for tenant in sorted({*tenants, *unsettled}):
+        yield tenant, partial(incidents.follow, tenant, tenant in tenants, tenant in unsettled)
 
 
-def _run_checks(lane: Lane, jobs: JobLane, last_pushes_ms: dict[str, int]) -> None:
-    checks, has_run = [check for check in CHECKS if check.lane is lane], False
+def _due_checks(lane: Lane, last_pushes_ms: dict[str, int]) -> Iterator[tuple[Hashable, Callable[[], None]]]:
+    checks = [check for check in CHECKS if check.lane is lane]
     pauses = BackgroundReads(max_pause_seconds=settings.INGEST.tick_seconds / 2)
     for tenant, last_push_ms in last_pushes_ms.items():
         state = finding_records.read_state(tenant, checks)
         for check in checks:
             run = CheckRun(check, state, interval_ms(), last_push_ms, unix_ms())
             if run.due() or run.obsolete():
-                jobs.run((tenant, check.name), partial(_run_check, tenant, run, pauses))
-                has_run = True
+                yield (tenant, check.name), partial(_run_check, tenant, run, pauses)
                 if check is SERVICES:
                     state = finding_records.read_state(tenant, checks)
         if lane is Lane.MINUTE and any(sent.has(OUTGOING_CALLS) for sent in state.services.values()):
-            jobs.run((tenant, "destinations"), partial(incidents.update_destinations, tenant))
-    if lane is Lane.TICK or (lane is Lane.MINUTE and has_run):
-        _start(_INCIDENTS)
-    if lane is Lane.MINUTE:
-        _start(Lane.BACKGROUND)
+            yield (tenant, "destinations"), partial(incidents.update_destinations, tenant)
 
 
 def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:

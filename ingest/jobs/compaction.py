@@ -10,12 +10,16 @@ from django.conf import settings
 
 from ingest.adapters.catalogue.identity_records import record_change_or_defer, upload_bucket
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.cluster.duty_records import record_success
 from ingest.adapters.db.database import database
 from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.adapters.redis.task_publisher import send_task
 from ingest.adapters.write_path.metrics import count_compaction, show_compaction
+from ingest.jobs.runs import JobFailedError
+from ingest.maintenance.compaction.plan import JobState
 from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.maintenance.compaction.worker import JobResult
+from ingest.operations.duties import Duty
 from ingest.querier.types import UnavailableError
 from ingest.time_units import ALL_DAYS
 from ingest.wiring import processes
@@ -31,6 +35,7 @@ from ingest.wiring.compaction import (
 log = structlog.get_logger(__name__)
 
 JOB_TASK = "ingest.compact_job"
+_GOOD_OUTCOMES = ("done", "void")
 
 
 def _run(job: int) -> JobResult | None:
@@ -57,17 +62,22 @@ def _due(scope: Sequence[range] = (ALL_DAYS,)) -> Sequence[int]:
     return [job for planning in get_plannings(scope) for job in planning.round()]
 
 
-def plan() -> None:
-    """Plan jobs for all tenants and send them to workers. Database errors are logged."""
+def plan() -> bool:
+    """Plan jobs for all tenants, send them to workers, and return whether that succeeded. Errors are logged."""
     if not settings.INGEST.compaction_enabled:
-        return
+        return True
     try:
         with database(CompactionDatabaseError):
             scope = get_compaction_scope().next_days()
         _send(_due(scope))
-        show_compaction(OrmCompaction().jobs())
+        jobs = OrmCompaction().jobs()
     except CompactionDatabaseError as error:
         log.warning("compaction_not_planned", problem=str(error))
+        return False
+    show_compaction(jobs)
+    if all(job.state is JobState.ASIDE for job in jobs):  # otherwise only a finished job is a success
+        record_success(processes.get_redis(), Duty.COMPACTION)
+    return True
 
 
 def update_sums() -> int:
@@ -88,13 +98,19 @@ def resume() -> None:
 
 
 def carry_out(job: int) -> None:
-    """Run a compaction job, then dispatch the next job. Database errors are logged."""
+    """Run a compaction job, then dispatch the next job. Raises JobFailedError after logging the reason."""
     try:
-        _note(_run(job))
+        result = _run(job)
+        _note(result)
+        if result is not None and result.outcome in _GOOD_OUTCOMES:
+            record_success(processes.get_redis(), Duty.COMPACTION)
         if settings.INGEST.compaction_enabled:
             _send(get_plannings()[0].next())
     except CompactionDatabaseError as error:  # the lease expires, and the job is retried
         log.warning("compaction_job_left", job=job, problem=str(error))
+        raise JobFailedError(str(error)) from error
+    if result is not None and result.outcome not in _GOOD_OUTCOMES:
+        raise JobFailedError(result.reason)
 
 
 def carry_out_all() -> Iterator[JobResult]:
@@ -112,7 +128,7 @@ def _note(done: JobResult | None) -> None:
         return
     count_compaction(done)
     claim = done.claim
-    write = log.info if done.outcome in ("done", "void") else log.error
+    write = log.info if done.outcome in _GOOD_OUTCOMES else log.error
     write(
         "compaction_job",
         job=claim.job,

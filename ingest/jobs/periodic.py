@@ -1,12 +1,14 @@
-"""Entry points of the periodic tasks."""
+"""What each periodic task does. The functions raise like :func:`ingest.jobs.runs.run_jobs`."""
 
 from __future__ import annotations
 
+import math
 import time
 from functools import partial
 
 import redis
 import structlog
+from celery.exceptions import Ignore
 from django.conf import settings
 from django.db import DatabaseError
 
@@ -28,13 +30,17 @@ from ingest.jobs import (
     storage,
     ticks,
 )
+from ingest.jobs.runs import Job, JobFailedError, repeat_until, run_jobs
 from ingest.maintenance.sums.service import GRACE_MS
+from ingest.operations.duties import Duty
 from ingest.operations.identity import MismatchError
-from ingest.operations.periodic import BackgroundRunner, OverloadThrottle, PeriodicRunner
+from ingest.operations.periodic import CoalescingRunner, OverloadThrottle, PeriodicRunner
+from ingest.polling_thread import PollingThread
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError, StorageError
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
+from ingest.wiring.ingester import get_ingester
 from ingest.wiring.singleton import singleton
 
 log = structlog.get_logger(__name__)
@@ -50,62 +56,109 @@ OVERLOAD_INTERVALS = 3
 _UNAVAILABLE = (StorageError, UnavailableError, DatabaseError, redis.RedisError)
 
 
-def watch_clock() -> None:
-    """Log a warning when this process's clock differs from the Redis clock."""
-    _get_clock_watch().poll()
-
-
 def tick() -> None:
-    """Handle one scheduler tick: trigger maintenance on every ingester, reroute orphaned queues, and run other periodic
-    work.
+    """Trigger maintenance on every ingester, reroute orphaned queues, and check that workers read blocks."""
+    run_jobs(
+        Job("tick", _get_runners().tick, _tick),
+        Job("block reads", _get_runners().block_reads, ticks.probe_reads, Duty.BLOCK_READS),
+    )
+
+
+def maintain_ingester(flush: bool) -> None:
+    """Trigger a maintenance cycle of this ingester, and wait for it.
+
+    The cycle runs on the ingester's own thread, because uploads must also go on without Redis and beat.
     """
-    _get_tick_runner().run(_tick)
-
-
-def check_storage() -> None:
-    """Check the database against the bucket. Runs in a separate thread, because the bucket may hang."""
-    _get_storage_thread().start_round()
+    cycle = get_ingester().maintenance.wake(flush)
+    _get_clock_watch().poll()
+    processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
+    run_jobs(Job("maintenance", _get_runners().maintenance, cycle.result))
 
 
 def retain() -> None:
-    """Mark and delete blocks that are older than their tenants' retention periods, unless there is a mismatch."""
-    _get_retention_runner().run(_retain)
-
-
-def repair_catalogue() -> None:
-    """Take one step of the bucket's audit, and measure the disks. Failures are logged."""
-    try:
-        audit.audit_step()
-    except (MismatchError, *_UNAVAILABLE) as error:
-        log.warning("catalogue_not_compared", error=str(error))
-    try:
-        disks.measure_disks()
-    except _UNAVAILABLE as error:
-        log.warning("disks_not_measured", error=str(error))
+    """Take one step of the bucket's audit, measure the disks, and apply retention unless there is a mismatch."""
+    run_jobs(
+        Job("audit", _get_runners().audit, _audit, Duty.AUDIT),
+        Job("disks", _get_runners().disks, _measure_disks),
+        Job("retention", _get_runners().retention, _retain, Duty.RETENTION),
+    )
 
 
 def compact() -> None:
     """Plan compactions, send the jobs to workers, and update the sums, unless there is a mismatch."""
-    if storage.get_storage_maintenance().is_consistent and _get_compaction_throttle().admit():
-        _get_compaction_runner().run(compaction.plan)
-        _get_sums_thread().start_round()
+    end_seconds = time.monotonic() + settings.INGEST.compaction_interval_seconds
+    if not (storage.get_storage_maintenance().is_consistent and _get_compaction_throttle().admit()):
+        raise Ignore
+    run_jobs(
+        Job("planning", _get_runners().planning, compaction.plan),
+        Job("sums", _get_runners().sums, partial(repeat_until, end_seconds, _update_sums)),
+    )
 
 
 def watch_releases() -> None:
     """Send notifications of new releases and the weekly report to the operator's webhook."""
-    _get_reports_thread().start_round()
-    _get_release_runner().run(_get_releases_thread().start_round)
+    run_jobs(
+        Job("releases", _get_runners().releases, lambda: release_watch.notify_releases(get_verdicts())),
+        Job("weekly report", _get_runners().reports, lambda: reports.send_weekly(unix_ms())),
+    )
 
 
 def evaluate_rules() -> None:
-    """Evaluate the rules that are due, and send alert notifications."""
+    """Evaluate the rules that are due before the next tick, and report whether notifications are being delivered."""
+    end_seconds = time.monotonic() + settings.INGEST.tick_seconds
     rules.repeat_alerts()
-    _get_rules_thread().start_round()
+    run_jobs(
+        Job("notifications", _get_runners().notifications, rules.report_notifications, Duty.NOTIFICATIONS),
+        Job("rules", _get_runners().rules, partial(repeat_until, end_seconds, rules.evaluate_due), Duty.RULES),
+    )
 
 
 def judge_findings() -> None:
-    """Analyse the tenants' profiles for findings to show on the home page."""
-    checks.start_round(with_analysis=_get_analysis_throttle().admit())
+    """Analyse the tenants' profiles for findings, and track their incidents."""
+    if not checks.run_lanes(with_analysis=_get_analysis_throttle().admit()):
+        raise JobFailedError("Some checks did not succeed. See the worker's log.")
+
+
+def check_storage() -> None:
+    """Check the database against the bucket now. It is no task, because each tick reaches only one of the workers."""
+    _get_storage_thread().wake()
+
+
+def _tick() -> bool:
+    _get_clock_watch().poll()
+    ticks.request_maintenance(flush=False)
+    ticks.reroute_orphans()
+    ticks.note_tick()
+    check_storage()
+    debuginfo.fetch_wanted()
+    own_metrics.store_own_metrics()
+    return True
+
+
+def _audit() -> bool:
+    try:
+        return audit.audit_step()
+    except (MismatchError, *_UNAVAILABLE) as error:
+        log.warning("catalogue_not_compared", error=str(error))
+        return False
+
+
+def _measure_disks() -> bool:
+    try:
+        disks.measure_disks()
+    except _UNAVAILABLE as error:
+        log.warning("disks_not_measured", error=str(error))
+        return False
+    return True
+
+
+def _retain() -> bool:
+    """Incidents and verdicts expire only after a run over the blocks, which has checked the clock."""
+    if not storage.get_storage_maintenance().prepare_retention() or retention.retain() is None:
+        return False
+    incidents.delete_expired()
+    release_watch.delete_expired()
+    return True
 
 
 def _update_sums() -> float | None:
@@ -113,25 +166,10 @@ def _update_sums() -> float | None:
     if not storage.get_storage_maintenance().is_consistent:
         return None
     try:
-        return GRACE_MS / 1000 if compaction.update_sums() else None
+        return GRACE_MS / 1000 if compaction.update_sums() else math.inf
     except (BucketError, UnavailableError) as error:
         log.warning("sums_not_planned", problem=str(error))
         return None
-
-
-def _notify_releases() -> None:
-    release_watch.notify_releases(get_verdicts())
-
-
-def _send_reports() -> None:
-    reports.send_weekly(unix_ms())
-
-
-def _retain() -> None:
-    """Incidents and verdicts expire only after a run over the blocks, which has checked the clock."""
-    if storage.get_storage_maintenance().prepare_retention() and retention.retain() is not None:
-        incidents.delete_expired()
-        release_watch.delete_expired()
 
 
 def _check_storage() -> float:
@@ -143,14 +181,28 @@ def _check_storage() -> float:
     return RECHECK_SECONDS if needs_repair else CHECK_SECONDS
 
 
-def _tick() -> None:
-    watch_clock()
-    ticks.request_maintenance(flush=False)
-    ticks.reroute_orphans()
-    ticks.note_tick()
-    check_storage()
-    debuginfo.fetch_wanted()
-    own_metrics.store_own_metrics()
+class _Runners:
+    """Keeps the runs of each job apart in this process."""
+
+    def __init__(self) -> None:
+        config = settings.INGEST
+        self.tick = PeriodicRunner(config.tick_seconds, time.monotonic)
+        self.block_reads = PeriodicRunner(config.tick_seconds, time.monotonic)
+        self.notifications = PeriodicRunner(config.tick_seconds, time.monotonic)
+        self.audit = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
+        self.disks = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
+        self.retention = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
+        self.planning = PeriodicRunner(config.compaction_interval_seconds, time.monotonic)
+        self.releases = PeriodicRunner(config.compaction_interval_seconds, time.monotonic)
+        self.maintenance = CoalescingRunner()
+        self.sums = CoalescingRunner()
+        self.reports = CoalescingRunner()
+        self.rules = CoalescingRunner()
+
+
+@singleton
+def _get_runners() -> _Runners:
+    return _Runners()
 
 
 @singleton
@@ -159,48 +211,10 @@ def _get_clock_watch() -> ClockWatch:
 
 
 @singleton
-def _get_tick_runner() -> PeriodicRunner:
-    return PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)
-
-
-@singleton
-def _get_storage_thread() -> BackgroundRunner:
-    return BackgroundRunner("storage", _check_storage)
-
-
-@singleton
-def _get_retention_runner() -> PeriodicRunner:
-    return PeriodicRunner(settings.INGEST.retention_interval_seconds, time.monotonic)
-
-
-@singleton
-def _get_compaction_runner() -> PeriodicRunner:
-    return PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)
-
-
-@singleton
-def _get_sums_thread() -> BackgroundRunner:
-    return BackgroundRunner("sums", _update_sums)
-
-
-@singleton
-def _get_reports_thread() -> BackgroundRunner:
-    return BackgroundRunner("reports", _send_reports)
-
-
-@singleton
-def _get_release_runner() -> PeriodicRunner:
-    return PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)
-
-
-@singleton
-def _get_releases_thread() -> BackgroundRunner:
-    return BackgroundRunner("releases", _notify_releases)
-
-
-@singleton
-def _get_rules_thread() -> BackgroundRunner:
-    return BackgroundRunner("rules", rules.evaluate_due)
+def _get_storage_thread() -> PollingThread:
+    thread = PollingThread("storage", _check_storage, CHECK_SECONDS)
+    thread.start(after_seconds=CHECK_SECONDS)
+    return thread
 
 
 @singleton

@@ -21,10 +21,10 @@ from ingest.wiring import processes
 log = structlog.get_logger(__name__)
 
 
-def notify_releases(verdicts: ReleaseVerdicts) -> None:
-    """Send notifications of all tenants' new releases. Errors are logged, and the next run retries."""
-    for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK):
-        _notify(endpoint, verdicts)
+def notify_releases(verdicts: ReleaseVerdicts) -> bool:
+    """Send notifications of all tenants' new releases. Return False after a logged error; the next run retries."""
+    results = [_notify(endpoint, verdicts) for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK)]
+    return all(results)
 
 
 def delete_expired() -> None:
@@ -40,7 +40,7 @@ class _WebhookUnavailableError(Exception):
     """The webhook is down. This error aborts the run, because every further message would block the worker."""
 
 
-def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> None:
+def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> bool:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
         subject = NotificationSubject(tenant, message["service_name"])
@@ -62,12 +62,15 @@ def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> None:
         tenants = tenants_with_blocks()
     except DatabaseError as error:
         log.warning("releases_not_watched", problem=str(error))
-        return
+        return False
+    has_succeeded = True
     for tenant in tenants:
         try:
             if label := processes.get_limits(tenant).release_label:
                 watch.check(tenant, label)
         except _WebhookUnavailableError:
-            return
+            return False
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("releases_not_watched", tenant=tenant, problem=str(error))
+            has_succeeded = False
+    return has_succeeded

@@ -26,21 +26,25 @@ _WEEKLY_SECONDS = 600.0
 _SUBJECT: Final = "the weekly report"
 
 
-def send_weekly(now_ms: int) -> None:
-    """Send each tenant's report for last week, unless it was already sent. Errors are logged, and the next
-    run retries.
-    """
-    for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
-        _send_reports(endpoint, now_ms)
+def send_weekly(now_ms: int) -> bool:
+    """Send each tenant's report for last week, unless it was already sent. Return False after a logged error."""
+    if not settings.INGEST.weekly_report:
+        return True
+    results = [_send_reports(endpoint, now_ms) for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK)]
+    return all(results)
 
 
-def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
+def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> bool:
+    failed_tenants = set()
+
     def send(report: Report) -> bool:
         style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
         subject, message = NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
         result = receivers.get_sender().announce(endpoint, subject, message, message["url"])
         if not result.problem:
             log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
+        else:
+            failed_tenants.add(report.tenant)
         return not result.problem or result.is_rejection
 
     weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
@@ -48,7 +52,7 @@ def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
         tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - MS_PER_WEEK)
     except UnavailableError as error:
         log.warning("report_not_sent", problem=str(error))
-        return
+        return False
     began = time.monotonic()
     for tenant in tenants:
         try:
@@ -56,3 +60,5 @@ def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
             weekly.send_if_due(tenant, now_ms + round(1000 * (time.monotonic() - began)))
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("report_not_sent", tenant=tenant, problem=str(error))
+            failed_tenants.add(tenant)
+    return not failed_tenants

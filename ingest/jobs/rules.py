@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from ingest.adapters.alerting import rule_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
+from ingest.adapters.cluster.duty_records import record_stall
 from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert
@@ -33,6 +35,7 @@ from ingest.alerting.rules.silences import Silence
 from ingest.alerting.rules.worker import LANES, Claims, RuleWorker
 from ingest.application import receivers, silences
 from ingest.application.rule_groups import evaluate_expression, shown_tenant
+from ingest.operations.duties import Duty, tick_patience_seconds
 from ingest.operations.periodic import PeriodicRunner
 from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -42,6 +45,7 @@ from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
 from ingest.querier.types import UnavailableError
+from ingest.wiring import processes
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.singleton import singleton
 
@@ -52,7 +56,10 @@ _parsed = lru_cache(10_000)(parse)
 
 
 def evaluate_due() -> float | None:
-    """Evaluate the due groups and send their alerts. Return the seconds until the next group is due, or None."""
+    """Evaluate the due groups and send their alerts. Return the seconds until the next group is due.
+
+    Returns None if the database is unavailable.
+    """
     receivers.announce()
     with suppress(RetryLaterError):  # the worker logs an unavailable database
         _get_rewind_runner().run(rule_records.rewind)
@@ -105,6 +112,32 @@ def _get_rule_claims() -> Claims:
 @singleton
 def _get_tenant_notifiers() -> TenantNotifiers:
     return TenantNotifiers()
+
+
+def report_notifications() -> bool:
+    """Record whether this worker's notifications are being delivered. Raises redis.RedisError.
+
+    They are sent from one thread per receiver, so that a receiver that hangs delays neither a rule nor another
+    receiver. With multi-tenancy, the receivers that tenants have added do not count: the operator cannot repair them.
+    """
+    notifiers = list(_notifiers())
+    if not settings.INGEST.multitenancy_enabled:
+        notifiers += _get_tenant_notifiers().all()
+    stall_seconds = max((notifier.stall_seconds() for notifier in notifiers), default=0.0)
+    is_stalled, has_reported_stall = stall_seconds > settings.INGEST.tick_seconds, _get_has_reported_stall()
+    if is_stalled or has_reported_stall.is_set():
+        valid_seconds = 2 * tick_patience_seconds(settings.INGEST)
+        record_stall(processes.get_redis(), Duty.NOTIFICATIONS, stall_seconds, valid_seconds)
+    if is_stalled:
+        has_reported_stall.set()
+    else:
+        has_reported_stall.clear()
+    return not is_stalled
+
+
+@singleton
+def _get_has_reported_stall() -> threading.Event:
+    return threading.Event()
 
 
 def hand_over() -> None:

@@ -4,9 +4,17 @@ from __future__ import annotations
 
 import time
 
+import redis
+import structlog
+from django.conf import settings
+
+from ingest.adapters.cluster.duty_records import record_tick
+from ingest.adapters.cluster.service_checks import probe_block_reads
 from ingest.adapters.redis.keys import TICK_KEY
 from ingest.adapters.redis.task_publisher import send_task
 from ingest.clock import unix_ms
+from ingest.operations.duties import tick_patience_seconds
+from ingest.querier.types import UnavailableError
 from ingest.wiring.processes import (
     get_queue_redises,
     get_redis,
@@ -15,6 +23,8 @@ from ingest.wiring.processes import (
 )
 from ingest.wiring.queues import TICK_TTL_SECONDS, get_orphans
 
+log = structlog.get_logger(__name__)
+
 #: Time limit for automatic rerouting per tick.
 REROUTE_SECONDS_A_TICK = 5.0
 
@@ -22,6 +32,7 @@ REROUTE_SECONDS_A_TICK = 5.0
 def note_tick() -> None:
     """Record the heartbeat of a periodic run, for the health checks of the scheduler and the workers."""
     get_redis().set(TICK_KEY, unix_ms(), ex=TICK_TTL_SECONDS)
+    record_tick(get_redis(), tick_patience_seconds(settings.INGEST))
 
 
 def reroute_orphans() -> None:
@@ -42,3 +53,12 @@ def request_maintenance(flush: bool) -> tuple[str, ...]:
     for instance in instances:
         send_task(get_redis(), "ingest.maintain", [flush], read_address(instance))
     return instances
+
+
+def probe_reads() -> bool:
+    """Return whether a worker executes block reads. Without queries, nothing else would show that."""
+    try:
+        return probe_block_reads(get_redis(), settings.INGEST.query_deadline_seconds)
+    except (UnavailableError, redis.RedisError) as error:
+        log.warning("block_reads_not_probed", problem=str(error))
+        return False

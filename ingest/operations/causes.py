@@ -6,10 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ingest.operations.disk_forecast import SPACE_ADVICE
-from ingest.operations.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
+from ingest.operations.duties import Duty, DutyStatus
+from ingest.operations.facts import EMPTY_REPORT, MUTE, Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.operations.outcomes import FailureReason, Failures
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.text.units import counted
+from ingest.text.units import counted, elapsed
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
 from ring.core.replication import min_success
@@ -75,8 +76,8 @@ _OF_INGESTERS = {
         "Check the disk and CPU load of {first}. If both are normal, restart it.",
     ),
     Condition.SLOW: (
-        "has acknowledged its latest pushes after their deadline",
-        "have acknowledged their latest pushes after their deadline",
+        "has not acknowledged its latest pushes by their deadline",
+        "have not acknowledged their latest pushes by their deadline",
         "See /ring for the write latency, and check the disk and CPU load of {first}.",
     ),
 }
@@ -101,6 +102,44 @@ _OF_SERVICES = {
     ),
 }
 
+_FULL_REDIS_ADVICE = (
+    'Run "phlareweb queues". If no ingester has a backlog, other keys fill Redis: raise its maxmemory, or give this '
+    "server its own Redis."
+)
+
+#: What an overdue duty means, and the advice. Overdue writes are the condition STALLED.
+_OF_DUTIES = {
+    Duty.UPLOADS: (
+        "Uploads of {ingesters} have not succeeded for {time}, so new data is stored only on local disk.",
+        "Check the bucket, and the disk and the log of {first}.",
+    ),
+    Duty.BLOCK_READS: (
+        "No worker has executed a read for {time}, so queries that need the bucket fail.",
+        "Check that a worker consumes phlare.blocks, and that the bucket does not hang.",
+    ),
+    Duty.RULES: ("Rules have not been evaluated for {time}, so no alert fires.", "See the workers' logs."),
+    Duty.CHECKS: (
+        "The checks for findings have not completed for {time}, so no incident is reported.",
+        "See the workers' logs.",
+    ),
+    Duty.NOTIFICATIONS: (
+        "Notifications have been waiting for {time} without a delivery.",
+        "See the receivers on /alerts, and the workers' logs.",
+    ),
+    Duty.COMPACTION: (
+        "Compaction has made no progress for {time}.",
+        'See "phlareweb compaction status", and the workers\' logs.',
+    ),
+    Duty.RETENTION: (
+        "Retention has not succeeded for {time}, so data that should have expired may still be stored.",
+        "See the workers' logs.",
+    ),
+    Duty.AUDIT: (
+        "The audit of the bucket has made no progress for {time}, so damage may go unnoticed.",
+        "See the workers' logs.",
+    ),
+}
+
 #: The problem description and the advice for each fault of a Redis that holds push queues.
 _OF_REDISES = {
     RedisFaultKind.AWAY: (
@@ -109,7 +148,7 @@ _OF_REDISES = {
     ),
     RedisFaultKind.FULL: (
         "Redis {name} is nearly full, so no pushes reach {ingesters}.",
-        'Run "phlareweb queues" to find the ingester with a backlog.',
+        _FULL_REDIS_ADVICE,
     ),
     RedisFaultKind.UNKNOWN: (
         "Redis {name} is not configured in this process, so pushes for {ingesters} are sent through the "
@@ -159,9 +198,7 @@ def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: 
     if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
         return  # the ingesters' state is stale or not loaded yet
     if facts.is_redis_full:
-        yield HealthCause(
-            "redis-full", "Redis is nearly full.", 'Run "phlareweb queues" to find the ingester with a backlog.'
-        )
+        yield HealthCause("redis-full", "Redis is nearly full.", _FULL_REDIS_ADVICE)
     yield from _of_redises(facts)
     yield from _of_shape(facts)
     for condition in _OF_INGESTERS:
@@ -169,6 +206,32 @@ def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: 
         if names and (lacks_copies or condition not in _WANTED):
             yield from _of_ingesters(facts, condition, names)
     yield from _of_roster(facts)
+    yield from _of_duties(facts, found)
+
+
+def _of_duties(facts: HealthFacts, found: Mapping[str, Condition]) -> Iterator[HealthCause]:
+    """Yield the overdue duties that no other cause explains."""
+    storage = facts.storage
+    if facts.away or facts.is_redis_full or storage.mismatch is not None or storage.is_recovering:
+        return
+    for duty, (text, advice) in _OF_DUTIES.items():
+        overdue = [
+            status
+            for status in facts.duties
+            if status.duty is duty and status.is_overdue and not _has_own_cause(facts, found, status)
+        ]
+        if overdue:
+            names = tuple(status.ingester for status in overdue if status.ingester)
+            waited = elapsed(int(min(status.waiting_seconds or 0 for status in overdue)))
+            values = {"time": waited, "ingesters": _named(names), "first": overdue[0].ingester}
+            yield HealthCause(duty.value, text.format(**values), advice.format(**values), names)
+
+
+def _has_own_cause(facts: HealthFacts, found: Mapping[str, Condition], status: DutyStatus) -> bool:
+    if status.duty is Duty.UPLOADS:
+        is_failing = bool(facts.reports.get(status.ingester, EMPTY_REPORT).upload_problem)
+        return is_failing or found.get(status.ingester) in (*MUTE, Condition.REJECTING)
+    return status.duty is Duty.RETENTION and bool(facts.storage.overdue)
 
 
 def _of_roster(facts: HealthFacts) -> Iterator[HealthCause]:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from ingest.operations.duties import DutyStatus
 from ingest.operations.identity import Mismatch
 from ingest.operations.outcomes import RecentOutcomes
 from ingest.storage.files.fs import unescape_component
@@ -126,6 +127,7 @@ class HealthFacts:
     roster: Roster = NO_ROSTER
     hides_tenants: bool = False  #: health needs no login, so with access control it must not name a tenant
     outcomes: RecentOutcomes = field(default_factory=RecentOutcomes)
+    duties: tuple[DutyStatus, ...] = ()
 
     def is_reached(self, one: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""

@@ -17,6 +17,7 @@ from enum import StrEnum
 from typing import Any
 
 from ingest.operations.causes import HealthCause, causes_of, failures_cause
+from ingest.operations.duties import Duty
 from ingest.operations.facts import (
     CONGESTED,
     MUTE,
@@ -232,6 +233,7 @@ def _queries(facts: HealthFacts, found: Mapping[str, Condition]) -> Coverage:
         return Coverage.NONE
     extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE), facts.roster)
     lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
+    lacks_blocks |= any(status.duty is Duty.BLOCK_READS and status.is_overdue for status in facts.duties)
     return Coverage.SOME if lacks_blocks and extent is Coverage.ALL else extent
 
 

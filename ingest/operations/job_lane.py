@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Hashable
+from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import Final
 
@@ -24,24 +25,30 @@ class JobLane:
 
     def __init__(self, name: str, patience_seconds: float) -> None:
         self._name, self._patience_seconds = name, patience_seconds
-        self._jobs: SimpleQueue[tuple[Hashable, Callable[[], object]]] = SimpleQueue()
+        self._jobs: SimpleQueue[tuple[Hashable, Callable[[], object], Future[bool]]] = SimpleQueue()
         self._started: dict[Hashable, float] = {}
         self._failed: set[Hashable] = set()
         self._threads = 0
         self._changed = threading.Condition()
 
-    def run(self, key: Hashable, job: Callable[[], object]) -> None:
-        """Start a job, unless the last one with this key still runs, and wait a while for it. Exceptions are logged."""
+    def run(self, key: Hashable, job: Callable[[], object]) -> Future[bool]:
+        """Start a job, unless the last one with this key still runs, and wait a while for it. Exceptions are logged.
+
+        Returns whether the job has raised none, once that is known.
+        """
+        success: Future[bool] = Future()
         with self._changed:
             if key in self._started:
-                return
+                success.set_result(True)  # the caller that has started it gets its result
+                return success
             self._changed.wait_for(lambda: len(self._started) < _MAX_THREADS)
             if len(self._started) == self._threads:
                 threading.Thread(target=self._work, name=f"{self._name}-{self._threads}", daemon=True).start()
                 self._threads += 1
             self._started[key] = time.monotonic()
-            self._jobs.put((key, job))
+            self._jobs.put((key, job, success))
             self._changed.wait_for(lambda: key not in self._started, self._patience_seconds)
+        return success
 
     def end_round(self, max_job_seconds: float) -> bool:
         """Return whether no job has raised since the last call, and none has been running for too long."""
@@ -51,7 +58,7 @@ class JobLane:
 
     def _work(self) -> None:
         while True:
-            key, job = self._jobs.get()
+            key, job, success = self._jobs.get()
             failed = set()
             try:
                 job()
@@ -62,3 +69,4 @@ class JobLane:
                 del self._started[key]
                 self._failed |= failed
                 self._changed.notify_all()
+            success.set_result(not failed)

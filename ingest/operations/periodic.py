@@ -10,10 +10,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-import structlog
-
-log = structlog.get_logger(__name__)
-
 
 class PeriodicRunner:
     """Runs one periodic task in this process. Runs never overlap, and are at least half a period apart."""
@@ -60,33 +56,17 @@ class OverloadThrottle:
         return True
 
 
-class BackgroundRunner:
-    """Runs one periodic task on its own daemon thread. The thread ends with the process, even in the middle of a run.
+class CoalescingRunner:
+    """Runs one task at a time. One more may wait for its turn, and it stands for all that arrive meanwhile."""
 
-    Periodic tasks do not use the worker's task threads, because the worker has only a few such threads. Two periodic
-    tasks that wait for block reads could occupy all task threads, and leave no thread to execute those reads.
-    """
+    def __init__(self) -> None:
+        self._running, self._waiting = threading.Lock(), threading.Lock()
 
-    def __init__(self, name: str, work: Callable[[], float | None]) -> None:
-        """Create the runner.
-
-        If ``work`` returns a delay in seconds, the runner calls ``work`` again after that delay.
-        """
-        self._work = work
-        self._wanted = threading.Event()
-        threading.Thread(target=self._run, name=name, daemon=True).start()
-
-    def start_round(self) -> None:
-        """Trigger a run now. If a run is in progress, the new run starts when the current run ends."""
-        self._wanted.set()
-
-    def _run(self) -> None:
-        pause_seconds = None
-        while True:
-            self._wanted.wait(pause_seconds)
-            self._wanted.clear()
-            try:
-                pause_seconds = self._work()
-            except Exception:  # the next run may succeed
-                log.exception("round_failed", thread=threading.current_thread().name)
-                pause_seconds = None
+    def run(self, work: Callable[[], object]) -> bool:
+        """Call `work` after the active run, unless another caller is already waiting. Return whether it was called."""
+        if not self._waiting.acquire(blocking=False):
+            return False
+        with self._running:
+            self._waiting.release()
+            work()
+        return True

@@ -20,6 +20,7 @@ function show(response) {
   $('no-metrics').hidden = Boolean(tenant);
   if (tenant && $('own-metrics').hidden) showOwnMetrics(tenant);
   showComponents(response);
+  showDuties(response);
   showDisks(response);
   showSettings();
 }
@@ -32,6 +33,15 @@ function showComponents({ verdict, version, uptime_seconds: up, python_version: 
     cell(badge(one.health)),
     numberCell(one.latency_ms === null ? '—' : `${one.latency_ms.toFixed(1)} ms`),
     cell(one.detail))));
+}
+
+function showDuties({ duties = [] }) {
+  $('duties-panel').hidden = !duties.length;
+  $('duties').tBodies[0].replaceChildren(...duties.map((status) => element('tr', { class: `duty-${status.state}` },
+    headCell(status.duty.replace('-', ' ') + (status.ingester ? ` of ${status.ingester}` : '')),
+    cell(badge(status.state)),
+    cell(status.success_age_seconds === null ? 'none on record' : `${age(status.success_age_seconds)} ago`),
+    cell(age(status.deadline_seconds)))));
 }
 
 function showDisks({ disks = [], disk_advice: advice }) {

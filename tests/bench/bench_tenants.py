@@ -77,7 +77,8 @@ def ingester_in(directory: Path, catalogue: Catalogue) -> Ingester:
             "ingester-0", directory / "ingester", config.head_max_bytes, config.heads_max_bytes,
             round(config.head_max_age_seconds * 1e9), config.wal_segment_bytes, config.wal_checkpoint_bytes, 0,
         ),
-        time.time_ns, lambda: str(ULID()), secrets.randbits(63), lambda tenant: 0, is_uploaded=lambda ulid: False, on_samples=lambda earliest_ms: None,
+        time.time_ns, lambda: str(ULID()), secrets.randbits(63), lambda tenant: 0,
+        is_uploaded=lambda ulid: False, on_samples=lambda earliest_ms: None,
     )  # fmt: skip
     timing = MaintenanceConfig(
         config.upload_interval_seconds, config.upload_retry_max_seconds, config.local_retention_seconds,

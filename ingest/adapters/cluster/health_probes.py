@@ -53,7 +53,10 @@ class HealthProbe:
             outages |= self._periodic.away(statuses, now_ms)
         snapshot, roster = ring.membership()
         reports = {} if statuses is None else statuses.reports
-        return HealthFacts(snapshot, ring.now_ms(), ring.config.silence_ms, reports, outages, roster=roster)
+        duties = () if statuses is None else statuses.duties(outages)
+        return HealthFacts(
+            snapshot, ring.now_ms(), ring.config.silence_ms, reports, outages, roster=roster, duties=duties
+        )
 
 
 class HealthLogLeader:

@@ -14,6 +14,7 @@ from dataclasses import replace
 import redis
 import structlog
 from celery.worker.state import maybe_shutdown
+from django.conf import settings
 
 from ingest.adapters.catalogue.storages_bucket import warn_of_blocks
 from ingest.adapters.cluster.ingester_consumers import IngesterConsumers
@@ -24,6 +25,7 @@ from ingest.adapters.write_path.metrics import show_status
 from ingest.ingester.service import NOT_READY, Ingester, IngesterStatus, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
 from ingest.jit.warm_up import freeze_loaded_objects, warm_up_core_once
+from ingest.operations.duties import Duty, deadline_seconds
 from ingest.polling_thread import PollingThread
 from ring.core.states import WRITE
 from ring.lifecycler import Lifecycler
@@ -174,6 +176,7 @@ class IngesterProcess:
             why_not_ready=why_not_ready or "",
             queue_problem=queue_problem,
             shutdown_prepared=self.marker.is_set,
+            upload_deadline_seconds=deadline_seconds(Duty.UPLOADS, settings.INGEST),
         )
 
     def _announce_leaving(self) -> None:

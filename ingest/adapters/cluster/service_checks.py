@@ -37,6 +37,8 @@ _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
 #: No probe is sent to a source that has this many queued reads. Otherwise probes would fill the queue of a source that
 #: is down.
 _MAX_WAITING_READS: Final = 20
+#: The same for periodic probes. Only a queue without a consumer gets this long.
+_MAX_ABANDONED_READS: Final = 10_000
 #: Maximum length of a detail, in characters.
 _MAX_DETAIL: Final = 500
 
@@ -118,6 +120,18 @@ def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -
     return ""
 
 
+def probe_block_reads(client: redis.Redis, timeout_seconds: float) -> bool:
+    """Return whether a worker executes a read in time. The fair queue gives it a turn even behind many others.
+
+    Raises UnavailableError and redis.RedisError.
+    """
+    waiting: Any = client.llen(BLOCKS_QUEUE)
+    if waiting >= _MAX_ABANDONED_READS:
+        return False
+    result = RedisSources(client).ask({BUCKET: _PROBE_READ}, timeout_seconds, lambda _: False)[BUCKET]
+    return not isinstance(result, str)
+
+
 def check_periodic_runs(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
     """Report how long ago the periodic tasks last ran, measured by the Redis clock.
 
@@ -129,7 +143,7 @@ def check_periodic_runs(client: redis.Redis, ttl_seconds: float, patience_second
     pipeline.pttl(TICK_KEY)
     found, left_ms = pipeline.execute()
     if found is None:
-        raise LookupError("no periodic run within the last hour")
+        raise LookupError("no periodic run within the last hour, or since Redis was emptied")
     if left_ms / 1000 > ttl_seconds + MIN_SKEW_SECONDS:
         raise LookupError("no periodic run since the Redis clock was set back")
     now = redis_seconds(client)

@@ -32,6 +32,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:static:<name>`` | string | a static file of some version, signed and compressed | two days |
 | ``phlare:static-of:<digest>`` | string | empty; the static files of this version are stored | a day |
 | ``phlare:shut-down`` | set | ingesters that reported that they were shut down | a minute |
+| ``phlare:duties`` | hash | when (s) each duty of the workers last succeeded | a week after the last tick |
 | ``phlare:retention`` | string | the lease for deleting old blocks | half a minute |
 | ``phlare:audit:turn`` | string | empty; a worker is taking a step of the bucket's audit | two minutes at most |
 | ``phlare:audit:<sweep>`` | string | the last key that a sweep of the audit has compared | until the sweep ends |
@@ -62,6 +63,7 @@ INBOX_PREFIX = f"{_PREFIX}phlare:inbox:"
 TURNS_KEY = f"{_PREFIX}phlare:turns"
 FOREGROUND_KEY = f"{_PREFIX}phlare:foreground"
 TICK_KEY = f"{_PREFIX}phlare:tick"
+DUTIES_KEY = f"{_PREFIX}phlare:duties"
 RETENTION_KEY = f"{_PREFIX}phlare:retention"
 AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"

@@ -20,6 +20,9 @@ from ingest.alerting.rules.silences import Silence, silence_of
 
 log = structlog.get_logger(__name__)
 
+#: Dropped notifications that are not queued again within this time are obsolete, or another worker has sent them.
+_RETRY_WITHIN_SECONDS = 120.0
+
 
 @dataclass(frozen=True, slots=True)
 class AlertOrigin:
@@ -114,8 +117,11 @@ class Notifier:
     next evaluation of their rule group.
     """
 
-    def __init__(self, receiver: Receiver) -> None:
+    def __init__(self, receiver: Receiver, clock_seconds: Callable[[], float] = time.monotonic) -> None:
         self.receiver = receiver
+        self._clock_seconds = clock_seconds
+        self._stalled_since_seconds: float | None = None
+        self._dropped_seconds: float | None = None  # when the queue was dropped, unless it has been refilled since
         self._waiting: dict[Hashable, PendingNotifications] = {}
         self._is_closed = False
         self._changed = threading.Condition()
@@ -127,8 +133,21 @@ class Notifier:
         if not pending.is_for(self.receiver):
             return
         with self._changed:
+            if not self.stall_seconds():
+                self._stalled_since_seconds = self._clock_seconds()
+            self._dropped_seconds = None
             self._waiting[group] = pending
             self._changed.notify()
+
+    def stall_seconds(self) -> float:
+        """Return for how long notifications have been waiting without a delivery, or 0 if none is waiting."""
+        now_seconds, since_seconds, dropped_seconds = (
+            self._clock_seconds(),
+            self._stalled_since_seconds,
+            self._dropped_seconds,
+        )
+        is_obsolete = dropped_seconds is not None and now_seconds - dropped_seconds > _RETRY_WITHIN_SECONDS
+        return 0.0 if since_seconds is None or is_obsolete else now_seconds - since_seconds
 
     def close(self) -> None:
         """Drop the queued notifications and end the thread."""
@@ -149,11 +168,16 @@ class Notifier:
                 self._leave(pending)
             except Exception:  # this is the receiver's only thread, so it must survive for the next group
                 log.exception("alerts_not_told", receiver=self.receiver.name)
+                self._dropped_seconds = self._clock_seconds()
+            else:
+                with self._changed:
+                    self._stalled_since_seconds = self._clock_seconds() if self._waiting else None
 
     def _leave(self, pending: PendingNotifications) -> None:
         with self._changed:
             left = [pending, *self._waiting.values()]
             self._waiting.clear()
+            self._dropped_seconds = self._clock_seconds()
         for one in left:
             one.keeper.try_again()
 

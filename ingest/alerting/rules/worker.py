@@ -158,7 +158,7 @@ class RuleWorker:
     def evaluate_due(self) -> float | None:
         """Evaluate all due groups, and return the seconds until the next group is due.
 
-        Returns None if there are no groups or the store is unavailable. An unavailable store is logged.
+        That is infinite if there are no groups. Returns None if the store is unavailable, which is logged.
         """
         try:
             first = self.claims.take(self.records)
@@ -171,7 +171,7 @@ class RuleWorker:
         except RetryLaterError as error:
             log.warning("rules_not_evaluated", problem=str(error))
             return None
-        return None if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
+        return math.inf if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
     def _evaluate_all(self, first: StoredRuleGroup | None) -> None:
         """Evaluate the rule group ``first``, if given. Then claim and evaluate further groups until no group is due."""

@@ -14,6 +14,7 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
 from ingest.application.health_status import get_health_watch
+from ingest.operations.duties import Duty, DutyState
 from ingest.operations.health import Health
 
 
@@ -25,6 +26,19 @@ class ComponentResponse(serializers.Serializer):
     health = serializers.ChoiceField(choices=[one.value for one in Health])
     latency_ms = serializers.FloatField(allow_null=True, help_text="Response time; null if it is not measured.")
     detail = serializers.CharField()
+
+
+class DutyResponse(serializers.Serializer):
+    """Work that an ingester or the workers must keep doing."""
+
+    duty = serializers.CharField(help_text=f"One of {', '.join(Duty)}.")
+    ingester = serializers.CharField(allow_blank=True, help_text="Empty for a duty of the workers.")
+    state = serializers.CharField(help_text=f"One of {', '.join(DutyState)}.")
+    success_age_seconds = serializers.FloatField(allow_null=True, help_text="Null if no success is on record.")
+    waiting_seconds = serializers.FloatField(
+        allow_null=True, help_text="For how long work has been waiting without a success; null if that is unknown."
+    )
+    deadline_seconds = serializers.FloatField(help_text="The duty is overdue if `waiting_seconds` exceeds this.")
 
 
 class DiskResponse(serializers.Serializer):
@@ -61,6 +75,7 @@ class StatusResponse(serializers.Serializer):
     )
     verdict = VerdictResponse()
     components = ComponentResponse(many=True)
+    duties = DutyResponse(many=True)
     disks = DiskResponse(many=True)
     disk_advice = serializers.CharField(allow_blank=True, help_text="Empty unless a disk is full within a week.")
     own_metrics_tenant = serializers.CharField(

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-#: A waiting job occupies a thread that also reads blocks for queries, so it starts anyway if an update hangs.
+#: A job starts anyway after this long, so that an update that hangs does not stop compaction.
 _MAX_WAIT_SECONDS: Final = 60
 
 

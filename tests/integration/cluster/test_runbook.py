@@ -267,6 +267,13 @@ def merges_fail(scene: Scene, alert: Watched) -> None:
     alert.ends()
 
 
+def duty_overdue(scene: Scene, alert: Watched) -> None:
+    with scene.cluster.halted("worker"):
+        alert.fires()
+        assert "Start a worker" in alert.type()
+    alert.ends()
+
+
 def retention_stopped(scene: Scene, alert: Watched) -> None:
     wait_for(lambda: any(v for k, v in reading(scene.cluster).items() if "retention" in k), 60, "retention has run")
     with scene.cluster.halted("beat"):
@@ -328,7 +335,7 @@ STORIES = {
     for story in (
         requests_fail, ingester_read_only, redis_fills_up, ingester_away, ingester_not_ready, uploads_stopped,
         merges_fail, bucket_reads_fail, retention_stopped, blocks_damaged, database_away, messages_fail,
-        overloaded, ingester_stalled, profiles_rejected, disk_fills_up, no_metrics,
+        overloaded, ingester_stalled, profiles_rejected, disk_fills_up, duty_overdue, no_metrics,
     )
 }  # fmt: skip
 

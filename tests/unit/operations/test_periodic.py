@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import threading
+from concurrent.futures import ThreadPoolExecutor, as_completed
 
 import pytest
 
-from ingest.operations.periodic import BackgroundRunner, OverloadThrottle, PeriodicRunner
+from ingest.operations.periodic import CoalescingRunner, OverloadThrottle, PeriodicRunner
 
 
 class Clock:
@@ -45,34 +46,21 @@ def test_failed_run_does_not_prevent_later_runs() -> None:
     assert rounds.run(lambda: None)
 
 
-def test_run_on_its_own_thread_blocks_no_caller_and_continues_after_a_failure() -> None:
-    may_end, done = threading.Event(), threading.Semaphore(0)
+def test_one_caller_waits_for_the_active_run_and_the_others_are_skipped() -> None:
+    runner, has_begun, may_end = CoalescingRunner(), threading.Event(), threading.Event()
 
     def work() -> None:
-        done.release()
-        assert may_end.wait(10)
-        raise ZeroDivisionError
+        has_begun.set()
+        assert may_end.wait(30)
 
-    rounds = BackgroundRunner("slow", work)
-    rounds.start_round()
-    assert done.acquire(timeout=10)
-    for _ in range(3):
-        rounds.start_round()
-    may_end.set()
-    assert done.acquire(timeout=10), "those asked for meanwhile are one more"
-    assert not done.acquire(timeout=0.1)
-
-
-def test_run_can_trigger_the_next_run() -> None:
-    pauses, done = iter([0.01, None]), threading.Semaphore(0)
-
-    def work() -> float | None:
-        done.release()
-        return next(pauses)
-
-    BackgroundRunner("eager", work).start_round()
-
-    assert [done.acquire(timeout=seconds) for seconds in (10, 10, 0.1)] == [True, True, False]
+    with ThreadPoolExecutor(4) as threads:
+        first = threads.submit(runner.run, work)
+        assert has_begun.wait(30)
+        later = as_completed([threads.submit(runner.run, work) for _ in range(3)], 30)
+        assert [next(later).result(), next(later).result()] == [False, False]
+        may_end.set()
+        assert first.result()
+        assert next(later).result()
 
 
 def test_an_overload_thins_out_the_runs_but_never_stops_them() -> None:

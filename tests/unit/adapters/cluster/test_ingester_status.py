@@ -66,3 +66,12 @@ def test_a_heartbeat_from_before_the_clock_was_set_back_is_no_sign_of_life() -> 
     for second in range(0, 64, 2):
         unavailable = work.away(status_snapshot(second - 86_400), NOW_MS + 1000 * second)
         assert bool(unavailable) == (second > PATIENCE_SECONDS)
+
+
+def test_a_redis_that_has_lost_its_data_is_no_sign_that_beat_is_down() -> None:
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
+    for second in range(0, 200, 2):
+        assert work.away(status_snapshot(0), NOW_MS + 1000 * second) == {}
+    for second in range(0, 64, 2):
+        unavailable = work.away(status_snapshot(None), NOW_MS + 200_000 + 1000 * second)
+        assert bool(unavailable) == (second > PATIENCE_SECONDS)

@@ -224,7 +224,7 @@ def test_next_run_starts_as_soon_as_a_groups_input_has_arrived(expr: str, offset
 
 
 def test_without_groups_there_is_no_next_round() -> None:
-    assert Scene(Records([])).run() is None
+    assert Scene(Records([])).run() == math.inf
 
 
 @pytest.mark.parametrize(

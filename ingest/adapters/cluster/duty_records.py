@@ -1,0 +1,60 @@
+"""The workers' records of their duties, in one Redis hash. All times are on the clock of Redis."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import redis
+import structlog
+
+from ingest.adapters.redis.clocks import redis_seconds
+from ingest.adapters.redis.keys import DUTIES_KEY
+from ingest.operations.duties import WORKER_DUTIES, Duty, WorkerRecords
+
+log = structlog.get_logger(__name__)
+
+_TTL_SECONDS: Final = 7 * 86_400
+_LAST_TICK, _TICKING_SINCE = "tick", "ticking-since"
+
+
+def record_success(client: redis.Redis, duty: Duty) -> None:
+    """Record that a duty has just succeeded. An error is logged, because the work itself is done."""
+    try:
+        client.hset(DUTIES_KEY, duty.value, str(redis_seconds(client)))
+    except redis.RedisError as error:
+        log.debug("duty_not_recorded", duty=duty.value, error=str(error))
+
+
+def record_stall(client: redis.Redis, duty: Duty, seconds: float, valid_seconds: float) -> None:
+    """Record for how long this worker's work has been waiting, or with 0 that it no longer is.
+
+    The record counts for ``valid_seconds``, in case the worker ends. Raises redis.RedisError.
+    """
+    valid_until = redis_seconds(client) + valid_seconds
+    client.hset(DUTIES_KEY, mapping={f"{duty}:stall": seconds, f"{duty}:stall-until": valid_until})
+
+
+def record_tick(client: redis.Redis, patience_seconds: float) -> None:
+    """Record a tick. After a gap or a step of the clock, all deadlines begin again. Raises redis.RedisError."""
+    now_seconds = redis_seconds(client)
+    last: Any = client.hget(DUTIES_KEY, _LAST_TICK)
+    pipeline = client.pipeline()
+    pipeline.hset(DUTIES_KEY, _LAST_TICK, str(now_seconds))
+    if last is None or not 0 <= now_seconds - float(last) <= patience_seconds:
+        pipeline.hset(DUTIES_KEY, _TICKING_SINCE, str(now_seconds))
+    pipeline.expire(DUTIES_KEY, _TTL_SECONDS)
+    pipeline.execute()
+
+
+def parse_records(stored: Mapping[bytes, bytes], now_seconds: float) -> WorkerRecords:
+    """Return the records in the hash ``stored``."""
+    fields = {name.decode(): float(value) for name, value in stored.items()}
+    ages = {name: now_seconds - seconds for name, seconds in fields.items() if seconds <= now_seconds}
+    stalled = [duty for duty in WORKER_DUTIES if fields.get(f"{duty}:stall-until", 0) > now_seconds]
+    return WorkerRecords(
+        successes={duty: ages[duty] for duty in WORKER_DUTIES if duty in ages},
+        stalls={duty: fields[f"{duty}:stall"] for duty in stalled},
+        last_tick=ages.get(_LAST_TICK),
+        ticking_since=ages.get(_TICKING_SINCE),
+    )
