@@ -209,10 +209,10 @@ def _celery(*arguments: str) -> tuple[str, ...]:
     return (sys.executable, "-m", "phlareweb.celery_main", *arguments)
 
 
-def _celery_worker(name: str, *pool: str) -> tuple[str, ...]:
+def _celery_worker(name: str, queues: str, *pool: str) -> tuple[str, ...]:
     """Return a Celery worker command. Gossip, mingle and heartbeats are disabled because nothing uses them."""
     quiet = ("--without-gossip", "--without-mingle", "--without-heartbeat")
-    return _celery("worker", "-n", f"{name}@%h", *pool, *quiet)
+    return _celery("worker", "-n", f"{name}@%h", "-Q", queues, *pool, *quiet)
 
 
 def _ingester(number: int, options: Options) -> Process:
@@ -224,7 +224,7 @@ def _ingester(number: int, options: Options) -> Process:
     timeout = options.leave_timeout_seconds + INGESTER_STOP_MARGIN_SECONDS
     return Process(
         Rules(name, _STAGE_STORE, _STOP_INGESTERS, is_reloaded=True, stop_timeout_seconds=timeout),
-        _celery_worker(name, "-P", "solo"),
+        _celery_worker(name, f"ingester.{name},ingester.{name}.read", "-P", "solo"),
         environment={"PHLARE_ROLE": "ingester", "PHLARE_INSTANCE_ID": name, "PHLARE_ZONE": options.zone_of(number)},
     )
 
@@ -236,7 +236,7 @@ def _retirement(names: tuple[str, ...]) -> Process:
 
 def _worker(start_stage: int) -> Process:
     rules = Rules("worker", start_stage, _STOP_WORKER, is_reloaded=True, stop_timeout_seconds=WORKER_STOP_SECONDS)
-    command = _celery_worker("worker", "-P", "threads", "-c", "2")
+    command = _celery_worker("worker", "phlare.general,phlare.blocks", "-P", "threads", "-c", "2")
     return Process(rules, command, environment={"PHLARE_ROLE": "worker"})
 
 

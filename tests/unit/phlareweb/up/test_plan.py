@@ -94,10 +94,11 @@ def test_ingesters_are_spread_over_the_zones(ingesters, zones, expected):
     assert found == expected
 
 
-def test_an_ingester_is_one_process_with_its_own_id():
+def test_an_ingester_is_one_process_that_reads_its_own_queues():
     (ingester,) = [process for process in plan(OPTIONS) if process.rules.name == "ingester-1"]
     command = " ".join(ingester.command)
     assert "-P solo" in command
+    assert "-Q ingester.ingester-1,ingester.ingester-1.read" in command
     assert ingester.environment["PHLARE_INSTANCE_ID"] == "ingester-1"
     assert ingester.environment["PHLARE_ROLE"] == "ingester"
 
