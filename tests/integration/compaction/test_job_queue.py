@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 import redis
+from celery.exceptions import Ignore
 from django.conf import settings
 from django.core.management import call_command
 from django.test import override_settings
@@ -50,6 +51,7 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
     for module in (storage, installation):
         monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
     monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # these blocks have nothing to roll up
+    monkeypatch.setattr(compaction, "update_sums", lambda: 0)  # nor anything to sum
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)
     with override(redis=client, merger=SetMerger()), override_settings(INGEST=config):
         yield made
@@ -65,7 +67,8 @@ def sent(client: redis.Redis) -> list[tuple[str, Any]]:
 
 @pytest.mark.quick
 def test_a_planning_run_sends_a_job_id_and_each_finished_job_sends_the_next(scene: Scene, client: redis.Redis) -> None:
-    tasks.compact()
+    with pytest.raises(Ignore):
+        tasks.compact()
     assert sent(client) == [], "not before the database is known to belong to the bucket"
     storage.get_storage_maintenance().check()
     tasks.compact()
