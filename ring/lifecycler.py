@@ -276,7 +276,7 @@ class Lifecycler:
             self._execute(instruction)
         before = self._membership.state if self._membership is not None else "absent"
         if before != step.membership.state:
-            reasons = [one.reason for one in step.instructions if isinstance(one, Publish)]
+            reasons = [instruction.reason for instruction in step.instructions if isinstance(instruction, Publish)]
             why = ", ".join(reasons) or "this state was found in the ring"
             logger.info(
                 "ring state instance=%s before=%s after=%s reason=%s", self._plan.id, before, step.membership.state, why

@@ -406,7 +406,7 @@ class RedisRingStore:
         heartbeat_ms: int | None = None,
         stamp: bool = True,
     ) -> bool:
-        before, after = (one.state.value if one else "" for one in (present, wanted))
+        before, after = (instance.state.value if instance else "" for instance in (present, wanted))
         arguments = [
             instance_id,
             text if text is not None else "",

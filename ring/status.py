@@ -137,7 +137,7 @@ def ring_status(
         by_state=by_state,
         writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(rejecting)).writable,
         readable=read_extent(snapshot, now_ms, unhealthy, roster) is Coverage.ALL,
-        notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Severity.NOTICE)),
+        notices=(*_notices(rows), *(finding.sentence for finding in findings if finding.weight is Severity.NOTICE)),
         revision=revision,
         stale_seconds=stale_seconds,
         absent=tuple(AbsentMember(*member) for member in absent if member[0] not in snapshot.ring.instances),

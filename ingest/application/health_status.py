@@ -172,7 +172,7 @@ def collect_once() -> HealthFacts:
     storage = StorageMonitor(
         partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard()), lambda _: None
     )
-    down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
+    down = [component.name for component in _service_checks().components() if component.health is Health.DOWN]
     outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))
     tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)
     if Service.DATABASE not in outages:

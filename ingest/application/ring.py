@@ -37,12 +37,14 @@ def reroute_queue(instance_id: str) -> QueueOutcome:
     in the ring is not touched.
     """
     until = time.monotonic() + REROUTE_SECONDS
-    return reduce(together, (one.reroute(instance_id, until - time.monotonic()) for one in get_orphans().values()))
+    return reduce(
+        together, (instance.reroute(instance_id, until - time.monotonic()) for instance in get_orphans().values())
+    )
 
 
 def purge_queue(instance_id: str) -> QueueOutcome:
     """Delete a departed ingester's queued messages and return the counts."""
-    return reduce(together, (one.purge(instance_id) for one in get_orphans().values()))
+    return reduce(together, (instance.purge(instance_id) for instance in get_orphans().values()))
 
 
 #: Timeout for an ingester's response to a command that uploads nothing.
@@ -87,7 +89,7 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     # Read the ring and its time before flushing. After a long flush, the snapshot's heartbeats would look stale.
     (snapshot, roster), now_ms = ring.membership(), ring.now_ms()
     actions = _ring_actions(FLUSH_SECONDS)
-    instances = [one.id for one in snapshot.instances]
+    instances = [instance.id for instance in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
         results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
     failed = {name: result for name, result in zip(instances, results, strict=True) if not result.is_good}

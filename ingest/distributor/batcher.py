@@ -35,9 +35,9 @@ from ingest.profiles.record.record import SAMPLES_MAGIC
 from ring.core.quorum import KeyTracker, QuorumOutcome
 
 #: Maximum writes per batch. This bounds the size of a message, and the amount of work that waits for one fsync.
-MAX_WRITES_A_BATCH = 512
+MAX_WRITES_PER_BATCH = 512
 #: Payload bytes after which a batch is closed.
-MAX_BYTES_A_BATCH = 8 << 20
+MAX_BYTES_PER_BATCH = 8 << 20
 
 #: Maximum number of unresolved batches in flight. A batch costs an ingester about a millisecond regardless of its size,
 #: so a few large batches are better than many small batches. With replication factor 3 on two cores, a limit of 1
@@ -67,7 +67,7 @@ class PushWait:
         self._signal = threading.Lock()  # used as a signal; a tenth of the cost of an Event
         self._signal.acquire()
 
-    def ring(self) -> None:
+    def wake(self) -> None:
         """Wake the request thread. If the thread is not waiting yet, its next wait returns immediately."""
         with suppress(RuntimeError):  # already signalled
             self._signal.release()
@@ -93,7 +93,7 @@ class Write:
         self.verdict = verdict
         self.wait.open -= 1
         if not self.wait.open:
-            self.wait.ring()
+            self.wait.wake()
 
 
 class _Payload:
@@ -287,7 +287,7 @@ class Batcher:
                 self._is_sending = True
                 taken: list[Write] = []
                 size = 0
-                while self._waiting and len(taken) < MAX_WRITES_A_BATCH and size < MAX_BYTES_A_BATCH:
+                while self._waiting and len(taken) < MAX_WRITES_PER_BATCH and size < MAX_BYTES_PER_BATCH:
                     taken.append(self._waiting.popleft())
                     size += len(taken[-1].record)
                 batch_id = self._new_batch_id()

@@ -119,18 +119,18 @@ def summed(
         streams[identity].places.append(place)
     waiting, found = list(streams.values()), []
     for _ in range(_ATTEMPTS):
-        for stream, read in zip(waiting, totals.read(tenant, [one.name for one in waiting]), strict=True):
+        for stream, read in zip(waiting, totals.read(tenant, [stream.name for stream in waiting]), strict=True):
             stream.sort_out(read, times_ms, marks)
         places, owners, values = _add(waiting, deltas.values)
-        changes = [(one.name, one.read, msgspec.msgpack.encode(one.total)) for one in waiting]
+        changes = [(stream.name, stream.read, msgspec.msgpack.encode(stream.total)) for stream in waiting]
         is_done = np.array(totals.swap(tenant, changes))
         samples = NumberedSamples(
             deltas.numbers[rows[places]], np.arange(len(places) + 1), deltas.times_ms[places], values
         )
         found.append(samples.where(is_done[owners] & (places >= 0)))
-        waiting = [one for one, done in zip(waiting, is_done.tolist(), strict=True) if not done]
+        waiting = [stream for stream, done in zip(waiting, is_done.tolist(), strict=True) if not done]
         if not waiting:
-            late = sum(one.late for one in streams.values())
+            late = sum(stream.late for stream in streams.values())
             return AccumulatedDeltas(found, len(deltas) - sum(map(len, found)) - late, late)
     raise TotalsUnavailableError("concurrent requests repeatedly updated the same series")
 
@@ -162,7 +162,7 @@ def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
         written = [values[end - 1 : end].to_bytes() for end in ends]
     else:
         values = _running_floats(np.append(deltas, np.frombuffer(b"".join(old), "<f8"))[terms], owners)
-        written = [one.tobytes() for one in values[np.array(ends) - 1, None].astype("<f8")]
+        written = [total.tobytes() for total in values[np.array(ends) - 1, None].astype("<f8")]
     for stream, value in zip(streams, written, strict=True):
         stream.total.value = value
     return np.array(places), owners, values

@@ -55,7 +55,7 @@ TAKES_TURNS_BYTES = 256 << 10
 MAX_BATCHED_INFLATED_BYTES = 2 << 20
 MAX_BATCHED_ITEMS = 64
 #: Pushes that one thread prepares before it submits them.
-MAX_JOBS_A_TURN = 32
+MAX_JOBS_PER_BATCH = 32
 
 _PROFILES, _RAW_BYTES, _OUTCOME = attrgetter("profiles"), attrgetter("raw_bytes"), attrgetter("outcome")
 _PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), attrgetter("samples")
@@ -282,13 +282,13 @@ class Distributor:
         """
         prepared: list[_Job] = []
         try:
-            while self._jobs and len(prepared) < MAX_JOBS_A_TURN:
+            while self._jobs and len(prepared) < MAX_JOBS_PER_BATCH:
                 prepared.append(self._jobs.popleft())
                 self._prepare(prepared[-1], is_batched=True)
         finally:
             self._prepares.release()
         if (oldest := self._oldest_job()) is not None:
-            oldest.wait.ring()  # its thread takes over the queue
+            oldest.wait.wake()  # its thread takes over the queue
         return prepared
 
     def _oldest_job(self) -> _Job | None:
@@ -310,7 +310,7 @@ class Distributor:
                 writes += own
                 sent.append(job)
             else:
-                job.wait.ring()
+                job.wait.wake()
         if not writes or self._batcher.submit(writes):
             return
         if len(sent) > 1:  # some pushes may still fit if they are submitted one by one
@@ -323,7 +323,7 @@ class Distributor:
                 item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, message)
                 item.parts = []
         sent[0].wait.open = 0
-        sent[0].wait.ring()
+        sent[0].wait.wake()
 
     def _prepare(self, job: _Job, is_batched: bool) -> None:
         """Decode every profile and assign it to replica sets.

@@ -195,7 +195,7 @@ class Rerouter:
             if isinstance(target, NoReplicaSet):
                 return target
             # If the ingester has rejoined, a hint must not go into the queue that is being emptied.
-            absent = tuple([one for one in target.absent if one != instance])
+            absent = tuple([name for name in target.absent if name != instance])
             by_set.setdefault(replace(target, absent=absent), []).append(group)
         if len(by_set) == 1:
             bodies = [raw]
@@ -206,13 +206,13 @@ class Rerouter:
 
     def _placed_samples(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
         record = decode_samples(raw)
-        tokens = np.array([metric_token(record.tenant, one) for one in record.samples.series], np.int64)
+        tokens = np.array([metric_token(record.tenant, series) for series in record.samples.series], np.int64)
         placed = place(self._placement, record.tenant, record.samples, tokens)
         if isinstance(placed, NoReplicaSet):
             return placed
         writes = []
         for target, samples in placed.items():
-            absent = tuple([one for one in target.absent if one != instance])
+            absent = tuple([name for name in target.absent if name != instance])
             writes.append(Write(encode_samples(record.tenant, samples), replace(target, absent=absent), wait))
         return writes
 
@@ -237,9 +237,9 @@ class AbsenceWatch:
         ``patience_seconds``.
         """
         absent = set(queued) - set(present)
-        self._absent_since = {one: self._absent_since.get(one, now_seconds) for one in sorted(absent)}
-        waited = sorted((since, one) for one, since in self._absent_since.items())
-        return [one for since, one in waited if now_seconds - since > self._patience_seconds]
+        self._absent_since = {instance: self._absent_since.get(instance, now_seconds) for instance in sorted(absent)}
+        waited = sorted((since, instance) for instance, since in self._absent_since.items())
+        return [instance for since, instance in waited if now_seconds - since > self._patience_seconds]
 
     def forget(self) -> None:
         """Reset all absence timers.

@@ -69,7 +69,7 @@ class SampleWriter:
         low, high = 1, len(timestamps)
         while low < high:
             tried = np.unique(np.linspace(low, high - 1, _PROBES).astype(np.int64))
-            probes = [samples.where(np.arange(len(samples)) == one) for one in places[tried].tolist()]
+            probes = [samples.where(np.arange(len(samples)) == position) for position in places[tried].tolist()]
             are_taken = self._sent(tenant, [(target, probe) for probe in probes])
             if isinstance(are_taken, Rejection):
                 return are_taken

@@ -241,7 +241,7 @@ def _describe(usage: ServiceUsage) -> str:
 def _type_names(sample_types: tuple[SampleType, ...], period_type: SampleType) -> tuple[bytes, ...]:
     """Return a name for each series of one label set, one per sample type."""
     period = f"{period_type.name}\xff{period_type.unit}"
-    return tuple([f"{one.name}\xff{one.unit}\xff{period}".encode() for one in sample_types])
+    return tuple([f"{sample_type.name}\xff{sample_type.unit}\xff{period}".encode() for sample_type in sample_types])
 
 
 def _signed(number: int) -> int:

@@ -92,7 +92,7 @@ class HeadLog:
         ``open``.
         """
         self._checkpoint = settle_checkpoints(self._directory, self._files)
-        segments = [segment_name(one) for one in list_segments(self._directory) if one > self._checkpoint]
+        segments = [segment_name(segment) for segment in list_segments(self._directory) if segment > self._checkpoint]
         self._checkpoint_bytes = self._size_of_checkpoint()
         return self._checkpoint_bytes + sum((self._directory / name).stat().st_size for name in segments)
 
@@ -222,7 +222,7 @@ class HeadLog:
             written = self._written_marks(number)
             return CheckpointPlan(number, self._checkpoint, written) if written else None
         wal = self._writer()
-        number = last_replaced([one for one in wal.finished_segments if one > self._checkpoint])
+        number = last_replaced([segment for segment in wal.finished_segments if segment > self._checkpoint])
         if number is None or number <= self._failed_checkpoint or self.log_bytes <= log_bytes:
             return None
         heads = self.heads()
@@ -322,7 +322,7 @@ class HeadLog:
         in later segments.
         """
         living = {head.part_id for head in self.heads()}
-        gone = [one for one in self._extents.items() if one[0] not in living]
+        gone = [entry for entry in self._extents.items() if entry[0] not in living]
         return tuple(
             HeadMark(self._tenant_of[ulid], ulid, self._now_ns())
             for ulid, extent in gone

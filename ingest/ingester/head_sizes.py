@@ -63,7 +63,9 @@ class HeadSizes:
             if 2 * left_bytes <= heads_max_bytes:
                 return due
             others = self._open.keys() - {head.part_id for head in due}
-            for head, size in sorted((self._open[ulid] for ulid in others), key=lambda one: one[1], reverse=True):
+            for head, size in sorted(
+                (self._open[ulid] for ulid in others), key=lambda sized_head: sized_head[1], reverse=True
+            ):
                 due.append(head)
                 left_bytes -= size
                 if 8 * left_bytes <= 3 * heads_max_bytes:

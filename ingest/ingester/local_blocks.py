@@ -69,7 +69,7 @@ class LocalBlocks:
         self._directory.mkdir(parents=True, exist_ok=True)
         for tenant in sorted(filter(_is_of_a_tenant, self._directory.iterdir())):
             remove_leftovers(tenant)
-            for path in sorted(one for one in tenant.iterdir() if one.is_dir() and _ULID.fullmatch(one.name)):
+            for path in sorted(entry for entry in tenant.iterdir() if entry.is_dir() and _ULID.fullmatch(entry.name)):
                 if not (path / META_FILE).is_file():
                     shutil.rmtree(path)  # a deletion that was interrupted
                     continue
@@ -121,9 +121,9 @@ class LocalBlocks:
         if cached or tenant in self._read_bytes:  # queries for unknown tenants must not add entries
             self._read_bytes[tenant] = cached
         if sum(self._read_bytes.values()) > MAX_READ_MEMORY_BYTES:
-            blocks = [block for one in self._read_bytes for block in self.of(one)]
+            blocks = [block for tenant in self._read_bytes for block in self.of(tenant)]
             self._read_bytes, left_bytes = {}, MAX_READ_MEMORY_BYTES * 3 // 4
-            for block in sorted(blocks, key=lambda one: one.part_id, reverse=True):
+            for block in sorted(blocks, key=lambda block: block.part_id, reverse=True):
                 left_bytes -= (size_bytes := block.memory_bytes)
                 if left_bytes < 0:
                     block.forget()

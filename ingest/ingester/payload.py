@@ -26,7 +26,7 @@ class ReceivedPayload:
 
     def cut_to(self, admission: Admission) -> Buffer | None:
         """Return the bytes of the records classified as ``admission``, or None if there are no such records."""
-        wanted = [one is admission for one in self.admissions]
+        wanted = [own_admission is admission for own_admission in self.admissions]
         if all(wanted):
             return self.payload if wanted else None
         return b"".join(view for view, keep in zip(self.views, wanted, strict=True) if keep) or None
@@ -72,20 +72,20 @@ def admit_all(
     """
     changed: dict[str, TenantTimes] = {}
     windows: dict[str, int] = {}
-    for one in received:
-        one.admissions = []
-        for record in one.records:
+    for payload in received:
+        payload.admissions = []
+        for record in payload.records:
             if isinstance(record, RecordError):
-                one.admissions.append(None)
+                payload.admissions.append(None)
                 continue
             if isinstance(record, SampleRecord):
-                one.admissions.append(Admission.SAMPLES if len(record.samples) else Admission.TOO_OLD)
+                payload.admissions.append(Admission.SAMPLES if len(record.samples) else Admission.TOO_OLD)
                 continue
             tenant = record.tenant
             if tenant not in windows:
                 windows[tenant] = window_ns_of(tenant)
             seen = changed.get(tenant) or known.get(tenant)
-            one.admissions.append(_admit(record, seen, half_range_ns, windows[tenant], changed))
+            payload.admissions.append(_admit(record, seen, half_range_ns, windows[tenant], changed))
     return changed
 
 
@@ -107,8 +107,8 @@ def _admit(
 def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> dict[str, int]:
     """Return, for each tenant, the total size in bytes of its records that are classified as ``admission``."""
     sizes: dict[str, int] = {}
-    for one in received:
-        for record, view, found in zip(one.records, one.views, one.admissions, strict=True):
+    for payload in received:
+        for record, view, found in zip(payload.records, payload.views, payload.admissions, strict=True):
             if found is admission and not isinstance(record, RecordError):
                 sizes[record.tenant] = sizes.get(record.tenant, 0) + len(view)
     return sizes
@@ -117,7 +117,7 @@ def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> d
 def earliest_samples(received: Iterable[ReceivedPayload]) -> dict[str, int]:
     """Return the timestamp of each tenant's earliest metric sample, in Unix milliseconds."""
     earliest: dict[str, int] = {}
-    for record in (record for one in received for record in one.records):
+    for record in (record for payload in received for record in payload.records):
         if isinstance(record, SampleRecord) and len(record.samples):
             time_ms = int(record.samples.times_ms.min())
             earliest[record.tenant] = min(earliest.get(record.tenant, time_ms), time_ms)
@@ -126,4 +126,4 @@ def earliest_samples(received: Iterable[ReceivedPayload]) -> dict[str, int]:
 
 def tenants_of(received: Iterable[ReceivedPayload]) -> set[str]:
     """Return the tenants that have records in these payloads."""
-    return {record.tenant for one in received for record in one.records if not isinstance(record, RecordError)}
+    return {record.tenant for payload in received for record in payload.records if not isinstance(record, RecordError)}

@@ -233,7 +233,7 @@ def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
     """For each rule with a single firing alert, yield the alert's subject and a sparkline of the rule's expression."""
     single = []
     for group in group_alerts(groups_of((tenant,))):
-        firing = [one.alert for one in group.alerts if one.alert.state is AlertState.FIRING]
+        firing = [member.alert for member in group.alerts if member.alert.state is AlertState.FIRING]
         single += [(group.rule, firing[0])] if len(firing) == 1 else []
     for rule, alert in single[:_MAX_DRAWN]:
         if (vector := _series(tenant, rule.expr)) is None:

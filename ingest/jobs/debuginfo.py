@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 FETCH_TASK = "ingest.fetch_debuginfo"
 #: Maximum number of binaries requested from debuginfod per run.
-_FETCHES_A_ROUND = 5
+_FETCHES_PER_RUN = 5
 
 
 def read(tenant: str, build_id: str) -> None:
@@ -41,7 +41,7 @@ def fetch_wanted() -> None:
     if not settings.INGEST.debuginfod_url or not can_read():
         return
     try:
-        for tenant, build_id in OrmDebugFiles().claim(unix_ms(), _FETCHES_A_ROUND):
+        for tenant, build_id in OrmDebugFiles().claim(unix_ms(), _FETCHES_PER_RUN):
             enqueue(FETCH_TASK, tenant, build_id)
     except UnavailableError as error:
         log.warning("debuginfo_not_fetched", problem=str(error))

@@ -31,7 +31,7 @@ def store_own_metrics() -> None:
         for family in collected()
         for sample in family.samples
     ]
-    labels = [tuple(sorted((name, text) for name, text in one.items() if text)) for _, one in found]
+    labels = [tuple(sorted((name, text) for name, text in label_set.items() if text)) for _, label_set in found]
     times_ms = np.full(len(found), unix_ms(), np.int64)
     values = np.array([value for value, _ in found], np.float64)
     result = store_samples(tenant, Series(labels, np.arange(len(found) + 1), times_ms, values))

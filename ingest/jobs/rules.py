@@ -187,7 +187,10 @@ def notifiers_of(tenant: str) -> Sequence[Notifier]:
 
 @singleton
 def _notifiers() -> Sequence[Notifier]:
-    return [Notifier(_receiver(one)) for one in receivers.endpoints(ReceiverKind.ALERTMANAGER, ReceiverKind.WEBHOOK)]
+    return [
+        Notifier(_receiver(endpoint))
+        for endpoint in receivers.endpoints(ReceiverKind.ALERTMANAGER, ReceiverKind.WEBHOOK)
+    ]
 
 
 def _tenant_notifiers(tenant: str) -> Sequence[Notifier]:

@@ -26,7 +26,7 @@ from ingest.wiring.queues import TICK_TTL_SECONDS, get_orphans
 log = structlog.get_logger(__name__)
 
 #: Time limit for automatic rerouting per tick.
-REROUTE_SECONDS_A_TICK = 5.0
+REROUTE_SECONDS_PER_TICK = 5.0
 
 
 def note_tick() -> None:
@@ -37,7 +37,7 @@ def note_tick() -> None:
 
 def reroute_orphans() -> None:
     """Reroute the queues that have had no consumer for longer than a restart takes."""
-    several, until = get_queue_redises(), time.monotonic() + REROUTE_SECONDS_A_TICK
+    several, until = get_queue_redises(), time.monotonic() + REROUTE_SECONDS_PER_TICK
     for name, orphans in get_orphans().items():
         if several is None or not several.is_away(name):
             orphans.round(until - time.monotonic())

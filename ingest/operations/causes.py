@@ -324,9 +324,9 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
     """
     rules = facts.ring.rules
     spare_copies = rules.replication_factor - min_success(rules.replication_factor)
-    for name in sorted({one.queue_redis for one in facts.ring.instances}):
-        members = [one for one in facts.ring.instances if one.queue_redis == name]
-        names = tuple(one.id for one in members)
+    for name in sorted({member.queue_redis for member in facts.ring.instances}):
+        members = [member for member in facts.ring.instances if member.queue_redis == name]
+        names = tuple(member.id for member in members)
         if (fault := facts.redis_faults.get(name)) is not None:
             variable = "PHLARE_REDIS_URL" if name == MAIN_REDIS else "PHLARE_QUEUE_REDIS_URLS"
             text, advice = (
@@ -337,7 +337,9 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
                 f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is RedisFaultKind.AWAY
             )
         # With zone awareness a series has one replica per zone; without it, one per ingester.
-        domains = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
+        domains = {
+            (rules.zone_awareness_enabled and member.zone) or member.id for member in members if not member.read_only
+        }
         if name != MAIN_REDIS and 0 < spare_copies < len(domains):
             yield HealthCause(
                 f"redis-layout {name}",
@@ -367,15 +369,15 @@ def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
         advice = "Start ingesters; see docs/how-to/deployment.md."
         yield HealthCause("empty", "No ingester has joined the ring.", advice, passes=facts.is_young)
         return
-    for finding in placement_findings(ring.rules, [one.zone for one in ring.instances]):
+    for finding in placement_findings(ring.rules, [member.zone for member in ring.instances]):
         if finding.weight is not Severity.NOTICE:
             advice = "Start ingesters in as many zones as there are replicas, or lower PHLARE_REPLICATION_FACTOR."
             yield HealthCause("shape", finding.sentence, advice, passes=facts.is_young)
 
 
 def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
-    one, several, advice = _OF_INGESTERS[condition]
-    text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
+    singular, several, advice = _OF_INGESTERS[condition]
+    text = f"{_named(names)} {(singular if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
     if condition is Condition.REJECTING:  # the reason differs per ingester
         text = " ".join([text, *(facts.reports[name].rejection for name in names[:_MAX_NAMED])])
     if condition is Condition.CUT_OFF:

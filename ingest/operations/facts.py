@@ -129,9 +129,9 @@ class HealthFacts:
     outcomes: RecentOutcomes = field(default_factory=RecentOutcomes)
     duties: tuple[DutyStatus, ...] = ()
 
-    def is_reached(self, one: Instance) -> bool:
+    def is_reached(self, member: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""
-        name = one.queue_redis
+        name = member.queue_redis
         if name in self.redis_faults and self.redis_faults[name].trouble is RedisFaultKind.UNKNOWN:
             name = MAIN_REDIS
         return name not in self.redis_faults and not (name == MAIN_REDIS and Service.REDIS in self.away)
@@ -170,24 +170,24 @@ _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
 def conditions(facts: HealthFacts) -> dict[str, Condition]:
     """Return the condition of each ring member that has a problem, by id."""
-    found = {one.id: _condition(one, facts) for one in facts.ring.instances}
+    found = {member.id: _condition(member, facts) for member in facts.ring.instances}
     return {name: condition for name, condition in found.items() if condition is not None}
 
 
-def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
-    report = facts.reports.get(one.id, EMPTY_REPORT)
-    if not one.is_fresh(facts.now_ms, facts.silence_ms):
+def _condition(member: Instance, facts: HealthFacts) -> Condition | None:
+    report = facts.reports.get(member.id, EMPTY_REPORT)
+    if not member.is_fresh(facts.now_ms, facts.silence_ms):
         # An ingester reports that it is starting while it replays its WAL. Heartbeats begin only afterwards.
         return Condition.STARTING if report.is_starting else Condition.SILENT
-    if one.state in _JOINING:
+    if member.state in _JOINING:
         return Condition.JOINING
-    if one.state is InstanceState.LEAVING:
+    if member.state is InstanceState.LEAVING:
         return Condition.LEAVING
-    if one.read_only:
+    if member.read_only:
         return Condition.READ_ONLY
     if report.rejection:
         return Condition.REJECTING
-    if not facts.is_reached(one):
+    if not facts.is_reached(member):
         return Condition.UNREACHED
     if report.queue_problem:
         return Condition.CUT_OFF
@@ -195,4 +195,4 @@ def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
         return Condition.STALLED
     if report.is_behind:
         return Condition.BEHIND
-    return Condition.SLOW if one.id in facts.outcomes.late_ingesters else None
+    return Condition.SLOW if member.id in facts.outcomes.late_ingesters else None

@@ -91,7 +91,7 @@ class HealthChecks:
         """
         rounds = [self._begin(check) for check in (*self._checks, *more)]
         deadline = self._clock_seconds() + self._wait_seconds
-        return [self._end(one, deadline) for one in rounds]
+        return [self._end(check_round, deadline) for check_round in rounds]
 
     def _begin(self, check: ComponentCheck) -> _Round:
         with self._lock:
@@ -102,30 +102,30 @@ class HealthChecks:
         threading.Thread(target=self._run_check, args=(made,), name=f"health-{check.name}", daemon=True).start()
         return made
 
-    def _run_check(self, one: _Round) -> None:
-        check = one.check
+    def _run_check(self, check_round: _Round) -> None:
+        check = check_round.check
         try:
             detail, is_up = check.ask(), True
         except Exception as error:  # any error means that the component is down
             detail, is_up = _error_message(error), False
         if is_up:
             self._have_responded.add(check.key)
-            took_seconds = self._clock_seconds() - one.began if check.is_timed else 0.0
+            took_seconds = self._clock_seconds() - check_round.began if check.is_timed else 0.0
             health = Health.SLOW if took_seconds >= SLOW_SECONDS else Health.OK
             latency_ms = took_seconds * 1000 if check.is_timed else None
-            one.result = Component(check.name, check.kind, health, latency_ms, detail)
+            check_round.result = Component(check.name, check.kind, health, latency_ms, detail)
         else:
-            one.result = self._failed_component(check, detail)
+            check_round.result = self._failed_component(check, detail)
         with self._lock:
             del self._running[check.key]
-        one.done.set()
+        check_round.done.set()
 
-    def _end(self, one: _Round, deadline: float) -> Component:
-        one.done.wait(max(0.0, deadline - self._clock_seconds()))
-        if one.result is not None:
-            return one.result
-        waited_seconds = self._clock_seconds() - one.began
-        return self._failed_component(one.check, f"No response for {waited_seconds:.0f} s.")
+    def _end(self, check_round: _Round, deadline: float) -> Component:
+        check_round.done.wait(max(0.0, deadline - self._clock_seconds()))
+        if check_round.result is not None:
+            return check_round.result
+        waited_seconds = self._clock_seconds() - check_round.began
+        return self._failed_component(check_round.check, f"No response for {waited_seconds:.0f} s.")
 
     def _failed_component(self, check: ComponentCheck, detail: str) -> Component:
         if self._is_young() and check.key not in self._have_responded:

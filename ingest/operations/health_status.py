@@ -118,10 +118,12 @@ def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: 
 
     Assumes that the ingesters in `read_only` become read-only, and that the ingesters in `stopped` leave the ring.
     """
-    members = [one for one in facts.ring.instances if one.id not in stopped]
+    members = [member for member in facts.ring.instances if member.id not in stopped]
     for name in stopped:
         facts = replace(facts, roster=facts.roster.without(name))
-    return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
+    return _judge(
+        _with_read_only(facts, members, {member.id for member in members if member.read_only}.union(read_only))
+    )
 
 
 def faulty_subjects(facts: HealthFacts) -> set[str]:
@@ -129,7 +131,11 @@ def faulty_subjects(facts: HealthFacts) -> set[str]:
 
     Congestion is no such fault: it comes and goes while requests keep failing.
     """
-    found = {name: one for name, one in conditions(facts).items() if one not in {*CONGESTED, Condition.SLOW}}
+    found = {
+        name: condition
+        for name, condition in conditions(facts).items()
+        if condition not in {*CONGESTED, Condition.SLOW}
+    }
     faulty = {*found, *(name for name, report in facts.reports.items() if report.is_starting)}
     if _pushes(facts, found, _write_shares(facts, found)) is not Coverage.ALL:
         faulty.add(PUSHES)
@@ -265,9 +271,9 @@ def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
 def _failure_times(facts: HealthFacts) -> set[int]:
     """Return the known start times of the current failures."""
     found = conditions(facts)
-    broken = [one for one in facts.ring.instances if one.id in found]
-    times_ms = {one.heartbeat_ms + facts.silence_ms + 1 for one in broken if found[one.id] in MUTE}
-    times_ms |= {one.read_only_updated_ms for one in broken if one.read_only}
+    broken = [member for member in facts.ring.instances if member.id in found]
+    times_ms = {member.heartbeat_ms + facts.silence_ms + 1 for member in broken if found[member.id] in MUTE}
+    times_ms |= {member.read_only_updated_ms for member in broken if member.read_only}
     times_ms |= {facts.reports[name].rejecting_since_ms or 0 for name in _in(found, (Condition.REJECTING,))}
     times_ms |= {since_ms or 0 for since_ms in facts.away.values()}
     times_ms |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
@@ -281,16 +287,16 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
         return since_ms is None or since_ms <= at_ms
 
     members = facts.ring.instances
-    read_only = {one.id for one in members if one.read_only and one.read_only_updated_ms <= at_ms}
+    read_only = {member.id for member in members if member.read_only and member.read_only_updated_ms <= at_ms}
     reports = {
         name: report if was_so(report.rejecting_since_ms) else replace(report, rejection="")
         for name, report in facts.reports.items()
     }
     # If a Redis is down, its ingesters' queue errors are only a consequence.
     reports |= {
-        one.id: replace(reports[one.id], queue_problem="")
-        for one in members
-        if one.id in reports and not facts.is_reached(one)
+        member.id: replace(reports[member.id], queue_problem="")
+        for member in members
+        if member.id in reports and not facts.is_reached(member)
     }
     outages = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
     faults = {name: fault for name, fault in facts.redis_faults.items() if was_so(fault.since_ms)}
@@ -304,7 +310,8 @@ def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only
     In that ring, exactly the members listed in ``read_only`` are read-only.
     """
     changed = [
-        one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
+        member if member.read_only == (member.id in read_only) else replace(member, read_only=not member.read_only)
+        for member in members
     ]
     return replace(facts, ring=facts.ring.updated(RingDesc.of(changed)))
 

@@ -37,7 +37,9 @@ class Outages:
         """
         if self._missed or self._clock_seconds() >= self._next_poll:
             now_ms = self._clock_ms()
-            down = [Service(one.name) for one in self._checks.components() if one.health is Health.DOWN]
+            down = [
+                Service(component.name) for component in self._checks.components() if component.health is Health.DOWN
+            ]
             self._missed = {service: [*self._missed.get(service, ()), now_ms][: self._misses] for service in down}
             self._next_poll = self._clock_seconds() + PERIOD_SECONDS
         return {service: missed[0] for service, missed in self._missed.items() if len(missed) >= self._misses}

@@ -35,7 +35,7 @@ from ingest.time_units import ALL_DAYS
 from ingest.wiring.singleton import singleton
 
 #: Maximum number of new jobs per tenant and planning run.
-_JOBS_A_ROUND = 50
+_JOBS_PER_RUN = 50
 
 
 @singleton
@@ -57,7 +57,7 @@ def get_sums_scope() -> PlanningScope:
 def get_plannings(scope: Sequence[range] = (ALL_DAYS,)) -> Sequence[Planner]:
     """Return the compaction planners for the profile blocks of some days, and for metric blocks."""
     config = settings.INGEST
-    bounds = PlanLimits(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_A_ROUND)
+    bounds = PlanLimits(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_PER_RUN)
     return [Planner(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(scope), OrmMetricCompaction())]
 
 

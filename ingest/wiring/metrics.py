@@ -66,7 +66,7 @@ def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | 
         return None
     ring = processes.get_ring()
     revision = ring.revision
-    if not all(NOTES_WRITES in one.versions for one in ring.snapshot.instances):
+    if not all(NOTES_WRITES in instance.versions for instance in ring.snapshot.instances):
         return None
     stored: set[Stored] = set()
     written = processes.get_write_times().since(

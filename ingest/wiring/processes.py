@@ -233,18 +233,18 @@ def _get_redis_memory() -> RedisMemory:
 @singleton
 def get_batcher() -> Batcher:
     """Return the batcher that sends this process's pushes to the ingesters."""
-    several = get_queue_redises()
-    if several is None:
+    monitor = get_queue_redises()
+    if monitor is None:
         publisher = _publisher(MAIN_REDIS, _get_redis_memory())
         batcher = _batcher(publisher)
         _read_acks(MAIN_REDIS, publisher, batcher.deliver)
         return batcher
-    publishers = {name: _publisher(name, memory) for name, memory in several.memories.items()}
-    lanes = {name: RedisShard(name, publishers[name], memory) for name, memory in several.memories.items()}
-    batcher = _batcher(ShardedPublisher(lanes, several.name_for))
-    for name, lane in lanes.items():
-        lane.start(batcher)
-        _read_acks(name, publishers[name], lane.deliver)
+    publishers = {name: _publisher(name, memory) for name, memory in monitor.memories.items()}
+    shards = {name: RedisShard(name, publishers[name], memory) for name, memory in monitor.memories.items()}
+    batcher = _batcher(ShardedPublisher(shards, monitor.name_for))
+    for name, shard in shards.items():
+        shard.start(batcher)
+        _read_acks(name, publishers[name], shard.deliver)
     return batcher
 
 

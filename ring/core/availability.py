@@ -73,13 +73,13 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, rejecting: Collection[str]
     """
     rules, healthy = snapshot.rules, snapshot.healthy(WRITE, now_ms).tolist()
     storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes
-    for one, well in zip(snapshot.instances, healthy, strict=True):
-        zone = one.zone if rules.zone_awareness_enabled else ""
-        is_skipped = one.read_only or one.is_bypassed
+    for member, well in zip(snapshot.instances, healthy, strict=True):
+        zone = member.zone if rules.zone_awareness_enabled else ""
+        is_skipped = member.read_only or member.is_bypassed
         if zone or not is_skipped:
-            storing.setdefault(zone or one.id, [])
+            storing.setdefault(zone or member.id, [])
         if not is_skipped:
-            storing[zone or one.id].append(well and one.id not in rejecting)
+            storing[zone or member.id].append(well and member.id not in rejecting)
     copies = min(rules.replication_factor, len(storing))
     failing = sum(not members or not all(members) for members in storing.values())
     return failing > copies - min_success(rules.replication_factor)
@@ -90,10 +90,12 @@ def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = (), r
 
     ``silent`` contains the ids of unresponsive instances, regardless of their state in the ring.
     """
-    members = [one for one in snapshot.instances if one.state in READ.healthy]
+    members = [member for member in snapshot.instances if member.state in READ.healthy]
     rules = snapshot.rules
     unavailable = [
-        one.id for one in members if one.id in silent or not one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms)
+        member.id
+        for member in members
+        if member.id in silent or not member.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms)
     ]
     if len(unavailable) == len(members):
         return Coverage.NONE

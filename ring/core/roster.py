@@ -159,7 +159,9 @@ class Roster:
         roster, own_changes = self.union(copy), self._changed_since(copy)
         if self.id == copy.id and self.version < copy.version and not own_changes:
             # This is an earlier state of the copy. Its repairs may be finished, and a dead member could not repeat one.
-            members = {name: replace(one, repair=copy.members[name].repair) for name, one in roster.members.items()}
+            members = {
+                name: replace(member, repair=copy.members[name].repair) for name, member in roster.members.items()
+            }
             roster = replace(roster, members=members)
         # A restart or a departure has requested repairs only for the members and writes that its roster knew of.
         has_gained = copy._changed_since(self) or any(
@@ -169,7 +171,10 @@ class Roster:
             return roster._with_repairs(f"{own_changes[0]} may have lost data")
         for name in roster.members:
             records = filter(None, (self.record(name), copy.record(name)))
-            if len({(one.zone, one.tokens_checksum) for one in records if one.tokens_checksum is not None}) > 1:
+            if (
+                len({(member.zone, member.tokens_checksum) for member in records if member.tokens_checksum is not None})
+                > 1
+            ):
                 return roster._with_repairs(f"{name} changed its zone or tokens")
         return roster
 

@@ -28,8 +28,8 @@ def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> Shard
     The shard is computed in the same way as in the distributors.
     """
     size = lifted(configured_size, snapshot.rules.replication_factor)
-    members = tuple([one.id for one in write_shard(snapshot, tenant, configured_size).instances])
-    read_only = tuple([one.id for one in snapshot.instances if one.read_only])
+    members = tuple([instance.id for instance in write_shard(snapshot, tenant, configured_size).instances])
+    read_only = tuple([instance.id for instance in snapshot.instances if instance.read_only])
     reasons = _reasons(snapshot, configured_size, size, len(members)) if len(snapshot) else ["The ring is empty."]
     if read_only:
         verb = "is read-only and takes" if len(read_only) == 1 else "are read-only and take"

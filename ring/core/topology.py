@@ -96,7 +96,9 @@ class Topology:
         of_part = np.concatenate(held) if held else positions[:0]
         order = np.argsort(of_part, kind="stable")  # fast, because the input consists of sorted runs
         tokens = self.tokens[of_part[order]]
-        owner = np.repeat(np.arange(len(held), dtype=np.int32), [len(one) for one in held])[order]
+        owner = np.repeat(np.arange(len(held), dtype=np.int32), [len(instance_tokens) for instance_tokens in held])[
+            order
+        ]
         tokens.flags.writeable = owner.flags.writeable = False
         present = sorted({self.zone_of[index] for index in indexes})
         return Topology(

@@ -40,9 +40,9 @@ class IngesterConsumers:
         queues.add(unacknowledged_queue(self._push_queue))
         queues.select([self._push_queue])
         self._celery_consumer.threaded_queues += map(unacknowledged_queue, (reads, *others))
-        line, read = PinnedConnection(clients[MAIN_REDIS]), self._app.tasks[READ_TASK].run
+        connection, read = PinnedConnection(clients[MAIN_REDIS]), self._app.tasks[READ_TASK].run
         self._threaded: list[ConsumerThread] = [
-            ReadQueueConsumer(line, read_queue(instance), read, self._celery_consumer.run_message),
+            ReadQueueConsumer(connection, read_queue(instance), read, self._celery_consumer.run_message),
             *(self._consumer(MAIN_REDIS, queue) for queue in others),
         ]
         self._stall_monitors = [

@@ -116,7 +116,9 @@ class RingView:
             return []
         try:
             found: Any = self._client.smembers(shut_down_key())
-            names = sorted({name.decode() for name in found} - {one.id for one in self._ring.snapshot.instances})
+            names = sorted(
+                {name.decode() for name in found} - {instance.id for instance in self._ring.snapshot.instances}
+            )
             statuses: Any = self._client.mget(map(ingester_status_key, names)) if names else []
         except redis.RedisError:
             return []
@@ -160,11 +162,11 @@ class RingView:
         return ages
 
 
-def _together(one: _Backlog, other: _Backlog) -> _Backlog:
-    if one.depth is None or other.depth is None:
+def _together(first: _Backlog, other: _Backlog) -> _Backlog:
+    if first.depth is None or other.depth is None:
         return _NOT_KNOWN
-    ages = [age for age in (one.age_seconds, other.age_seconds) if age is not None]
-    return _Backlog(one.depth + other.depth, max(ages, default=None))
+    ages = [age for age in (first.age_seconds, other.age_seconds) if age is not None]
+    return _Backlog(first.depth + other.depth, max(ages, default=None))
 
 
 def _card_without_status(member: InstanceStatus) -> InstanceCard:

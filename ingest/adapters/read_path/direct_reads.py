@@ -22,16 +22,20 @@ class ReadQueueConsumer(ConsumerThread):
     """Consumes an ingester's read queue. Calls ``read`` for a read, and ``on_message`` for any other task."""
 
     def __init__(
-        self, line: PinnedConnection, queue: str, read: Callable[..., None], on_message: Callable[[kombu.Message], None]
+        self,
+        connection: PinnedConnection,
+        queue: str,
+        read: Callable[..., None],
+        on_message: Callable[[kombu.Message], None],
     ) -> None:
         super().__init__(queue)
-        self._line = line
+        self._connection = connection
         self._read = read
         self._on_message = on_message
         self._decoder = kombu.Connection("memory://").channel()  # all virtual transports have the same envelope
 
     def consume(self) -> None:
-        [popped] = self._line.ask(("BRPOP", self.queue, POLL_SECONDS))
+        [popped] = self._connection.execute(("BRPOP", self.queue, POLL_SECONDS))
         self.last_error = ""
         if popped is not None:
             self.handle(self._dispatch, popped[1])

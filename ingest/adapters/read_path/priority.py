@@ -27,10 +27,10 @@ class BackgroundReads:
         """Return the seconds on a clock that stops during pauses."""
         return time.monotonic() - self.paused_seconds
 
-    def pause(self, line: PinnedConnection) -> None:
+    def pause(self, connection: PinnedConnection) -> None:
         """Wait until no foreground query runs, or the limit is reached."""
         while (left_seconds := self.max_pause_seconds - self.paused_seconds) > 0:
-            [held_ms] = line.ask(("PTTL", FOREGROUND_KEY))
+            [held_ms] = connection.execute(("PTTL", FOREGROUND_KEY))
             if held_ms <= 0:
                 return
             seconds = min(left_seconds, held_ms / 1000)
@@ -56,9 +56,9 @@ def is_in_background() -> bool:
     return _background.get() is not None
 
 
-def apply_priority(line: PinnedConnection) -> list[Command]:
+def apply_priority(connection: PinnedConnection) -> list[Command]:
     """Pause a background read if necessary. Return the commands to send with the read. Raises redis.RedisError."""
     if (reads := _background.get()) is None:
         return [("SET", FOREGROUND_KEY, b"", "PX", HOLD_MS)]
-    reads.pause(line)
+    reads.pause(connection)
     return []

@@ -62,7 +62,7 @@ class _Round:
     query is split into slices, each slice's label also has a number.
     """
 
-    line: PinnedConnection
+    connection: PinnedConnection
     query: str
     timeout_seconds: float
     #: the name of each request includes the index of its label in this list
@@ -94,7 +94,7 @@ class _Round:
         A reply that arrives later is never read, and its Redis key expires.
         """
         if self.unanswered:
-            self.line.ask(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
+            self.connection.execute(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
 
 
 class RedisSources:
@@ -169,7 +169,7 @@ class RedisSources:
         release_connection()  # the wait may last until the query times out
         fanout = _Round(PinnedConnection(self._client), new_name(), timeout_seconds)
         try:
-            fanout.unsent += apply_priority(fanout.line)
+            fanout.unsent += apply_priority(fanout.connection)
             try:
                 yield fanout
             except QueryCancelledError as error:
@@ -182,7 +182,7 @@ class RedisSources:
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
-            fanout.line.release()
+            fanout.connection.release()
 
     def _next_reply(self, fanout: _Round, wait_seconds: float) -> WireReply | None:
         """Send the queued commands and wait for a reply. Return None on timeout.
@@ -196,7 +196,7 @@ class RedisSources:
             # Wait at least a millisecond, because BLPOP with a timeout of 0 blocks indefinitely.
             timeout = min(max(left_seconds, 0.001), CANCEL_POLL_SECONDS)
             unsent, fanout.unsent = fanout.unsent, []
-            found = fanout.line.ask(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
+            found = fanout.connection.execute(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
             if found is not None:
                 reply = _decoder.decode(found[1])
                 if reply.source in fanout.stopped:
@@ -225,12 +225,12 @@ class RedisSources:
 
     def _send_to_workers(self, fanout: _Round, request: ReadRequest) -> None:
         slices, fanout.slice_series = [], SeriesCounter(request)
-        for number, one in enumerate(sliced(request)):
+        for number, sliced_request in enumerate(sliced(request)):
             label = f"{BUCKET}/{number}"
             slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
-            fanout.keep(slices[-1].request_name, one)
-            if one.op not in LIGHT:
-                fanout.blocks[label] = len(one.sums or one.blocks)
+            fanout.keep(slices[-1].request_name, sliced_request)
+            if sliced_request.op not in LIGHT:
+                fanout.blocks[label] = len(sliced_request.sums or sliced_request.blocks)
         if fanout.blocks:
             current().begin(sum(fanout.blocks.values()))
         fanout.unsent += [
@@ -264,13 +264,15 @@ class RedisSources:
                 fanout.slice_series.add(result)
 
 
-def slice_message(one: Slice) -> bytes:
+def slice_message(query_slice: Slice) -> bytes:
     """Return the Celery message for a slice of a query.
 
     A worker of the current version takes whichever slice is next in the fair queue. A worker of an older version
     executes the slice that the message names.
     """
-    return read_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
+    return read_message(
+        READ_BLOCKS_TASK, [query_slice.source, query_slice.request_name, query_slice.reply_to], BLOCKS_QUEUE
+    )
 
 
 def _source_of(label: str) -> str:
@@ -288,18 +290,23 @@ def _by_source(
         )
     found: dict[str, ReadReply | str] = {}
     for source, given in results.items():
-        errors = [one for one in given if isinstance(one, str)]
-        found[source] = errors[0] if errors else joined([one for one in given if not isinstance(one, str)])
+        errors = [reply for reply in given if isinstance(reply, str)]
+        found[source] = errors[0] if errors else joined([reply for reply in given if not isinstance(reply, str)])
     return found
 
 
 def send_reply(
-    line: PinnedConnection, reply_to: str, source: str, reply: ReadReply | str, request_name: str, responder: str = ""
+    connection: PinnedConnection,
+    reply_to: str,
+    source: str,
+    reply: ReadReply | str,
+    request_name: str,
+    responder: str = "",
 ) -> None:
     """Send a reply and delete its request. The reply expires if the querier does not read it."""
     error, body = (reply, b"") if isinstance(reply, str) else ("", encode_reply(reply))
     wire = WireReply(source, error, body, responder)
-    line.ask(
+    connection.execute(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),
         ("EXPIRE", reply_to, REPLY_TTL_SECONDS),
         ("UNLINK", payload_key(request_name)),

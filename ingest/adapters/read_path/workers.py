@@ -62,7 +62,7 @@ class BlockWorker:
     def __init__(self, cache: BlockCache, client: redis.Redis, on_read: Callable[[ReadOutcome], None]) -> None:
         self._cache = cache
         self._client = client
-        self._line = PinnedConnection(client)
+        self._connection = PinnedConnection(client)
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
@@ -72,12 +72,12 @@ class BlockWorker:
         """
         called = Slice(source, request_name, reply_to)
         if source == BUCKET:  # sent by an older version without fair scheduling
-            request = _fetch_request(self._line, request_name)
+            request = _fetch_request(self._connection, request_name)
             if request is not None:
                 self._execute(called, request)
             return
-        while (chosen := take_turn(self._line)) is not None:
-            request = _fetch_request(self._line, chosen.request_name)
+        while (chosen := take_turn(self._connection)) is not None:
+            request = _fetch_request(self._connection, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):
                     # Resend this slice's message, because the remaining messages may go to older workers that lack fair
@@ -104,7 +104,7 @@ class BlockWorker:
         except Exception as error:  # the querier must get a reply for any error
             log.exception("read_failed", op=request.op, tenant=request.tenant)
             result, outcome = f"{type(error).__name__}: {error}", ReadOutcome.FAILED
-        _reply(self._line, chosen.reply_to, chosen.source, chosen.request_name, result)
+        _reply(self._connection, chosen.reply_to, chosen.source, chosen.request_name, result)
         self._on_read(outcome)
         if isinstance(result, ReadReply) and result.damaged:
             log.warning("blocks_unreadable", blocks=result.damaged)
@@ -125,9 +125,9 @@ def _cancellation_check(client: redis.Redis, request_name: str) -> CancellationC
     return CancellationCheck(is_kept, CANCEL_POLL_SECONDS, time.monotonic)
 
 
-def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
+def _fetch_request(connection: PinnedConnection, name: str) -> ReadRequest | None:
     """Return the request, or None if it is undecodable or the querier has stopped waiting for it."""
-    [raw] = line.ask(("GET", payload_key(name)))
+    [raw] = connection.execute(("GET", payload_key(name)))
     try:
         return decode_request(raw) if raw is not None else None
     except msgspec.DecodeError as error:
@@ -136,9 +136,14 @@ def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
 
 
 def _reply(
-    line: PinnedConnection, reply_to: str, source: str, request_name: str, result: ReadReply | str, responder: str = ""
+    connection: PinnedConnection,
+    reply_to: str,
+    source: str,
+    request_name: str,
+    result: ReadReply | str,
+    responder: str = "",
 ) -> None:
     try:
-        send_reply(line, reply_to, source, result, request_name, responder)
+        send_reply(connection, reply_to, source, result, request_name, responder)
     except redis.RedisError as error:
         log.warning("reply_not_sent", source=source, error=str(error))

@@ -66,7 +66,7 @@ class WriteTimes:
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float]) -> None:
         self._client = client
-        self._line = PinnedConnection(client)
+        self._connection = PinnedConnection(client)
         self._idle: list[PinnedConnection] = []  # connections for queries
         self._clock_seconds = clock_seconds
         self._noting = threading.Lock()
@@ -84,9 +84,9 @@ class WriteTimes:
                 owed[tenant] = min(owed.get(tenant, time_ms), time_ms)
             if not owed or self._clock_seconds() - self._failed_seconds < _PAUSE_SECONDS:
                 return
-            times = [max(0, one) // _ROUNDED_MS * _ROUNDED_MS for one in owed.values()]
+            times = [max(0, time_ms) // _ROUNDED_MS * _ROUNDED_MS for time_ms in owed.values()]
             try:
-                self._line.ask(("EVAL", _NOTE, len(owed), *map(write_times_key, owed), _MAX_TIMES, *times))
+                self._connection.execute(("EVAL", _NOTE, len(owed), *map(write_times_key, owed), _MAX_TIMES, *times))
             except redis.RedisError as error:  # the health check already reports Redis outages
                 log.debug("write_times_not_noted", error=str(error))
                 self._failed_seconds = self._clock_seconds()
@@ -103,15 +103,15 @@ class WriteTimes:
         """
         # Each query uses its own connection, so that a stalled connection does not block other queries.
         try:
-            line = self._idle.pop()
+            connection = self._idle.pop()
         except IndexError:
-            line = PinnedConnection(self._client)
+            connection = PinnedConnection(self._client)
         try:
-            [(now, earliest_ms)] = line.ask(
+            [(now, earliest_ms)] = connection.execute(
                 ("EVAL", _SINCE, 1, write_times_key(tenant), mark, round(MAX_AGE_SECONDS)), meanwhile=meanwhile
             )
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
-            self._idle.append(line)
+            self._idle.append(connection)
         return now, None if earliest_ms < 0 else earliest_ms

@@ -36,7 +36,7 @@ class PinnedConnection:
         self._connection: Any = None
         self._lock = threading.Lock()
 
-    def ask(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
+    def execute(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
         """Run the commands and return their replies. Raises :class:`redis.RedisError` if any command fails."""
         replies = self.execute_each(*commands, meanwhile=meanwhile)
         for reply in replies:

@@ -31,7 +31,7 @@ BARRIER_TASK = "ingest.write_barrier"
 _READ_AHEAD = 63
 #: The number of messages whose payloads are fetched in one round trip, and the total payload size at which a commit is
 #: closed. A payload has up to 8 MiB, and takes several times as much memory once decoded.
-_FETCHED, _MAX_BYTES_A_COMMIT = 4, 8 << 20
+_FETCHED, _MAX_BYTES_PER_COMMIT = 4, 8 << 20
 #: A dequeued message is not redelivered, so its commands are retried for this long during a Redis outage. A longer time
 #: would delay the worker's shutdown.
 RETRY_SECONDS = 30.0
@@ -61,7 +61,7 @@ class BatchWriter:
 
     def __init__(
         self,
-        line: PinnedConnection,
+        connection: PinnedConnection,
         queue: str,
         target: WriteTarget,
         retry_seconds: float = RETRY_SECONDS,
@@ -69,7 +69,7 @@ class BatchWriter:
         before_acks: Callable[[], Command] | None = None,
     ) -> None:
         """Create the writer. ``before_acks`` returns a command to send ahead of each group of acks."""
-        self._line = line
+        self._connection = connection
         self._queue = queue
         self._target = target
         self._retry_seconds = retry_seconds
@@ -105,7 +105,7 @@ class BatchWriter:
         pipeline: list[Command] = []
         publish_task(pipeline, BARRIER_TASK, [name], self._queue)
         try:
-            self._line.ask(*pipeline)
+            self._connection.execute(*pipeline)
         except redis.RedisError:
             return
         barrier.wait(timeout_seconds)
@@ -121,7 +121,7 @@ class BatchWriter:
         messages = [first, *(message for message in parsed if message is not None and message.payload_names)]
         group = _with_payloads([first], payloads)
         size_bytes = _size_bytes(payloads)
-        while len(group) < len(messages) and size_bytes < _MAX_BYTES_A_COMMIT:
+        while len(group) < len(messages) and size_bytes < _MAX_BYTES_PER_COMMIT:
             more = messages[len(group) : len(group) + _FETCHED]
             [payloads] = self._execute(_fetch_command(more))
             group += _with_payloads(more, payloads)
@@ -145,7 +145,7 @@ class BatchWriter:
         until_seconds = time.monotonic() + self._retry_seconds
         while True:
             try:
-                return self._line.ask(*commands)
+                return self._connection.execute(*commands)
             except (redis.ConnectionError, redis.TimeoutError):
                 if time.monotonic() >= until_seconds:
                     raise

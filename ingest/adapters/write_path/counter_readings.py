@@ -27,13 +27,15 @@ class RedisCounterReadings:
         key = counter_readings_key(tenant)
         try:
             with self._client.pipeline() as transaction:
-                for one in readings:
-                    transaction.hget(key, str(one.series % _SLOTS))
-                    transaction.hset(key, mapping={one.series % _SLOTS: _READING.pack(*one)})
+                for reading in readings:
+                    transaction.hget(key, str(reading.series % _SLOTS))
+                    transaction.hset(key, mapping={reading.series % _SLOTS: _READING.pack(*reading)})
                 transaction.expire(key, _TTL_SECONDS)
                 replaced = transaction.execute()[:-1:2]
         except redis.RedisError:
             return []
         return [
-            (one, CounterReading(*_READING.unpack(old))) for one, old in zip(readings, replaced, strict=True) if old
+            (reading, CounterReading(*_READING.unpack(old)))
+            for reading, old in zip(readings, replaced, strict=True)
+            if old
         ]

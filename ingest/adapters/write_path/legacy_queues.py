@@ -121,7 +121,9 @@ class LegacyQueues:
     def _default_ring_is_used(self) -> bool:
         """Return whether the default ring has had an ingester within the payload TTL."""
         view = self._default_ring.load().view
-        seen = [one.heartbeat_ms for one in view.ring] + [change.at_ms for change in self._default_ring.history(1)]
+        seen = [instance.heartbeat_ms for instance in view.ring] + [
+            change.at_ms for change in self._default_ring.history(1)
+        ]
         return view.ring_ms - max(seen, default=0) < self._ttl_ms
 
     def _poll(self) -> float:
@@ -142,4 +144,4 @@ def _is_earlier(raw: bytes) -> bool:
     See :func:`ingest.adapters.redis.keys.new_name`.
     """
     parsed = parse_task_message(raw)
-    return parsed is not None and not any(isinstance(one, str) and "/" in one for one in parsed[1])
+    return parsed is not None and not any(isinstance(argument, str) and "/" in argument for argument in parsed[1])

@@ -66,7 +66,7 @@ class Orphans:
         except (QueuesUnreachableError, redis.RedisError) as error:
             log.warning("queues_unreadable", error=str(error))
             return
-        readers = [one.id for one in ring.snapshot.instances if one.reads_from(self._redis_name)]
+        readers = [member.id for member in ring.snapshot.instances if member.reads_from(self._redis_name)]
         for instance in self._watch.due(queued, readers, began):
             left_seconds = budget_seconds - (time.monotonic() - began)
             if left_seconds <= 0:

@@ -55,7 +55,7 @@ class AckReader:
         deliver: Callable[[Ack], None],
         take_discarded: Callable[[], Sequence[str]],
     ) -> None:
-        self._line = PinnedConnection(client)
+        self._connection = PinnedConnection(client)
         self._key = key
         self._deliver = deliver
         self._take_discarded = take_discarded
@@ -74,7 +74,7 @@ class AckReader:
         if unneeded := self._take_discarded():
             commands.insert(0, ("UNLINK", *map(payload_key, unneeded)))
         try:
-            first, more = self._line.ask(*commands)[-2:]
+            first, more = self._connection.execute(*commands)[-2:]
             for raw in (*(first or ())[1:], *(more or ())):
                 self._handle(raw)
         except redis.RedisError as error:

@@ -38,7 +38,7 @@ _UNCHECKED = Counter(
 )
 
 #: Maximum members per script call. The script blocks Redis for about a microsecond per member.
-MAX_MEMBERS_A_RUN = 2000
+MAX_MEMBERS_PER_RUN = 2000
 #: A service's label values are counted once it has this share of the series limit, which bounds their memory. A label
 #: is named from twice that share, when at least half of the service's series have been counted.
 _LARGE_SHARE = 0.05
@@ -148,8 +148,8 @@ class RedisLimits:
     def _count_label_values(self, key: bytes, labels: Sequence[tuple[str, str]]) -> None:
         # A failure must not undo the registration, or the push would be accepted without a limit.
         with suppress(redis.RedisError):
-            for first in range(0, len(labels), MAX_MEMBERS_A_RUN):
-                texts = map(_encode, itertools.chain.from_iterable(labels[first : first + MAX_MEMBERS_A_RUN]))
+            for first in range(0, len(labels), MAX_MEMBERS_PER_RUN):
+                texts = map(_encode, itertools.chain.from_iterable(labels[first : first + MAX_MEMBERS_PER_RUN]))
                 self._count_values(keys=[key], args=[2 * self._window_ms, _MAX_COUNTED_LABELS, *texts])
 
     def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
@@ -185,8 +185,8 @@ class RedisLimits:
         """
         elected: set[Replica] = set()
         try:
-            for first in range(0, len(replicas), MAX_MEMBERS_A_RUN):
-                run = replicas[first : first + MAX_MEMBERS_A_RUN]
+            for first in range(0, len(replicas), MAX_MEMBERS_PER_RUN):
+                run = replicas[first : first + MAX_MEMBERS_PER_RUN]
                 arguments: list[Any] = [self._failover_ms, *itertools.chain.from_iterable(run)]
                 elected.update(run[int(index)] for index in self._elect(keys=[replica_key(tenant)], args=arguments))
         except redis.RedisError as error:
@@ -219,7 +219,7 @@ def _encode(text: str) -> bytes:
 def _runs(groups: Sequence[GroupSeries]) -> list[tuple[int, list[GroupSeries]]]:
     """Split groups of series into batches of bounded size. Return ``(index of first group, batch)`` pairs."""
     ends = itertools.accumulate(len(group.members) for group in groups)
-    by_run = itertools.groupby(enumerate(ends), key=lambda one: one[1] // MAX_MEMBERS_A_RUN)
+    by_run = itertools.groupby(enumerate(ends), key=lambda numbered_end: numbered_end[1] // MAX_MEMBERS_PER_RUN)
     spans = [[index for index, _ in run] for _, run in by_run]
     return [(span[0], list(groups[span[0] : span[-1] + 1])) for span in spans]
 

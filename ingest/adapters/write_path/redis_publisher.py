@@ -48,7 +48,7 @@ class RedisPublisher:
         queue_of: Callable[[str], str] = write_queue,
     ) -> None:
         """Create the publisher. ``queue_of`` maps an ingester to its push queue."""
-        self._line = PinnedConnection(client)
+        self._connection = PinnedConnection(client)
         self.reply_key = reply_key
         self._payload_ttl_seconds = payload_keep_seconds
         self._max_queue_messages = max_queue_messages
@@ -93,7 +93,7 @@ class RedisPublisher:
     def _send(self, commands: Sequence[Command]) -> list[object] | None:
         """Return the replies, or None if Redis is unavailable."""
         try:
-            replies = self._line.execute_each(*commands)
+            replies = self._connection.execute_each(*commands)
         except redis.RedisError as error:
             log.warning("push_batch_not_published", error=str(error))
             return None
@@ -143,7 +143,7 @@ class RedisPublisher:
         if time.monotonic() - since < BACKLOG_CHECK_SECONDS:
             return True
         try:
-            length = int(self._line.ask(("LLEN", self._queue_of(instance)))[0])
+            length = int(self._connection.execute(("LLEN", self._queue_of(instance)))[0])
         except redis.RedisError:
             return True
         if length > self._max_queue_messages:

@@ -76,7 +76,7 @@ class RedisShardMonitor:
         return None if memory.rejection() is None else RedisFault(RedisFaultKind.FULL)
 
     def _readers(self, name: str) -> list[str]:
-        return [one.id for one in self._ring() if one.reads_from(name)]
+        return [instance.id for instance in self._ring() if instance.reads_from(name)]
 
     def _show(self) -> None:
         """Export the memory usage of the fullest server, so that one alert covers all servers."""
@@ -89,7 +89,7 @@ def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, ma
 
     ``several`` is None if this process is configured with only the main Redis.
     """
-    names = {one.queue_redis for one in facts.ring.instances}
+    names = {instance.queue_redis for instance in facts.ring.instances}
     if several is None:
         return replace(facts, redis_faults=dict.fromkeys(names - {MAIN_REDIS}, RedisFault(RedisFaultKind.UNKNOWN)))
     faults = {name: fault for name in names if (fault := several.fault(name)) is not None}

@@ -56,7 +56,7 @@ class RedisTotals:
             run = self._run()
         except redis.RedisError as error:
             raise TotalsUnavailableError(str(error)) from error
-        return [one[_RUN_CHARS:] if one and one.startswith(run) else b"" for one in found]
+        return [stored[_RUN_CHARS:] if stored and stored.startswith(run) else b"" for stored in found]
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
         """Update totals by compare-and-swap. Each change is ``(name, expected, new)``. Return which swaps succeeded."""
@@ -66,7 +66,7 @@ class RedisTotals:
             for first in range(0, len(changes), _AT_ONCE):
                 some = changes[first : first + _AT_ONCE]
                 keys = [totals_key(tenant, name) for name, _, _ in some]
-                values = chain.from_iterable(one[1:] for one in some)
+                values = chain.from_iterable(change[1:] for change in some)
                 done += map(bool, self._swap(keys=keys, args=[TTL_SECONDS, run, *values]))
         except redis.RedisError as error:
             raise TotalsUnavailableError(str(error)) from error

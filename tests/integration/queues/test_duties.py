@@ -100,7 +100,7 @@ class Server:
         self.scene.ingester.serve()
         add_all = self.scene.catalogue.add_all
         self.scene.catalogue.add_all = lambda blocks: add_all(self.work(Duty.UPLOADS, blocks, StorageError))
-        connection = SimpleNamespace(ask=lambda *commands: [[b""], []][: len(commands)])
+        connection = SimpleNamespace(execute=lambda *commands: [[b""], []][: len(commands)])
         self.writer = BatchWriter(connection, "queue", SimpleNamespace(commit=lambda _: self.work(Duty.WRITES, ())))
         self.stall_monitor = StallMonitor(self.writer, lambda: self._is_skipped(Duty.WRITES), lambda: self.seconds)
         clock = SimpleNamespace(time=time.time, monotonic=lambda: self.seconds)

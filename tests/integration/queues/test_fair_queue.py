@@ -28,7 +28,7 @@ from tests.support.storage.pushes import push
 
 pytestmark = pytest.mark.integration
 #: For queries that read no samples.
-BLOCKS_A_SLICE = LIGHT_TIMES * SLICE_BLOCKS
+BLOCKS_PER_SLICE = LIGHT_TIMES * SLICE_BLOCKS
 
 
 class Unwritten(HeadView):
@@ -80,12 +80,12 @@ def worker(client: redis.Redis) -> Worker:
 
 def send_request(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
     """Queue a query as if its caller were still waiting."""
-    blocks = [BlockRef(f"{name or tenant}{number}", tenant, tenant, 1) for number in range(slices * BLOCKS_A_SLICE)]
+    blocks = [BlockRef(f"{name or tenant}{number}", tenant, tenant, 1) for number in range(slices * BLOCKS_PER_SLICE)]
     request = ReadRequest(ReadOp.LABEL_NAMES, tenant, "[]", 0, 1, blocks=blocks)
     waiting = RedisSources(client)
     with waiting._round(60.0) as requests:
         waiting._send(requests, {BUCKET: request})
-        requests.line.ask(*requests.unsent)
+        requests.connection.execute(*requests.unsent)
         requests.unanswered.clear()  # so that nothing is withdrawn
 
 
@@ -94,7 +94,7 @@ def turns(worker: Worker, count: int) -> str:
     worker.cache.read.clear()
     for _ in range(count):
         worker.take()
-    return "".join(name[0] for name in worker.cache.read[::BLOCKS_A_SLICE])
+    return "".join(name[0] for name in worker.cache.read[::BLOCKS_PER_SLICE])
 
 
 @pytest.mark.quick
@@ -124,7 +124,7 @@ def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, wor
     while client.llen(BLOCKS_QUEUE):
         worker.take()
         names = worker.cache.read
-    assert len(names) == len(set(names)) == 6 * BLOCKS_A_SLICE
+    assert len(names) == len(set(names)) == 6 * BLOCKS_PER_SLICE
     assert client.keys("*turns*") == client.keys("*payload*") == []
 
 
@@ -144,9 +144,9 @@ def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
 ) -> None:
     sent, execute_each = [], PinnedConnection.execute_each
 
-    def noting(line, *commands, **options):
+    def noting(connection, *commands, **options):
         sent.append([command[0] for command in commands])
-        return execute_each(line, *commands, **options)
+        return execute_each(connection, *commands, **options)
 
     monkeypatch.setattr(PinnedConnection, "execute_each", noting)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])

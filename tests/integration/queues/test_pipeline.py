@@ -13,32 +13,34 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
-def line(server: Server) -> PinnedConnection:
+def connection(server: Server) -> PinnedConnection:
     return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
 
 
 @pytest.mark.quick
-def test_each_command_gets_its_reply_even_if_other_commands_fail(line: PinnedConnection) -> None:
-    stored, rejected, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
+def test_each_command_gets_its_reply_even_if_other_commands_fail(connection: PinnedConnection) -> None:
+    stored, rejected, found = connection.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
     assert isinstance(rejected, redis.ResponseError)
     with pytest.raises(redis.ResponseError):
-        line.ask(("GET", "key"), ("LPUSH", "key", 1))
-    assert line.ask(("GET", "key")) == [b"\x00\xff"]
+        connection.execute(("GET", "key"), ("LPUSH", "key", 1))
+    assert connection.execute(("GET", "key")) == [b"\x00\xff"]
 
 
 @pytest.mark.quick
-def test_a_connection_closed_by_the_server_is_reopened(line: PinnedConnection, client: redis.Redis) -> None:
-    line.ask(("SET", "key", "here"))
+def test_a_connection_closed_by_the_server_is_reopened(connection: PinnedConnection, client: redis.Redis) -> None:
+    connection.execute(("SET", "key", "here"))
     client.execute_command("CLIENT", "KILL", "TYPE", "normal")
-    assert line.ask(("GET", "key")) == [b"here"]
+    assert connection.execute(("GET", "key")) == [b"here"]
 
 
 @pytest.mark.quick
-def test_a_missing_server_raises_an_error_and_the_connection_recovers(line: PinnedConnection, server: Server) -> None:
-    line.ask(("PING",))
+def test_a_missing_server_raises_an_error_and_the_connection_recovers(
+    connection: PinnedConnection, server: Server
+) -> None:
+    connection.execute(("PING",))
     server.kill()
     with pytest.raises(redis.ConnectionError):
-        line.ask(("PING",))
+        connection.execute(("PING",))
     server.start()
-    assert line.ask(("PING",)) == [b"PONG"]
+    assert connection.execute(("PING",)) == [b"PONG"]

@@ -72,7 +72,7 @@ def test_a_payload_is_deleted_once_its_ack_is_read(
     reader.start()
     try:
         stored = Ack("batch0", "a", {"batch0.0": bytes([AckCode.STORED])})
-        PinnedConnection(client).ask(*ack_commands([("phlare:acks:me", stored)]))
+        PinnedConnection(client).execute(*ack_commands([("phlare:acks:me", stored)]))
         eventually(lambda: not client.exists(payload_key("batch0.0")), "it is dropped")
         assert client.exists(payload_key("batch1.0")), "the other is still wanted"
     finally:

@@ -89,7 +89,7 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
 def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(redis_limits, "MAX_MEMBERS_A_RUN", 7)
+    monkeypatch.setattr(redis_limits, "MAX_MEMBERS_PER_RUN", 7)
     shared = RedisLimits(client, LONG_SECONDS)
     groups = [group(2 * number, 2 * number + 1) for number in range(50)]
     assert rejected(shared, groups, 80) == tuple(range(40, 50))

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ingest.distributor.batcher import MAX_WRITES_A_BATCH
+from ingest.distributor.batcher import MAX_WRITES_PER_BATCH
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.distributor.push import RETRY_AFTER_SECONDS
 from ingest.distributor.types import Outcome, RawSeries
@@ -96,7 +96,7 @@ def test_a_thousand_series_are_one_message_for_each_ingester_and_batch(willing: 
     """A thousand series need two batches. Each batch has one message for each of the three ingesters."""
     result = willing.push(*(one_series(number) for number in range(1000)))
     assert Counter(item.outcome for item in result.items) == {Outcome.STORED: 1000}
-    assert len(willing.batches) == -(-1000 // MAX_WRITES_A_BATCH) == 2
+    assert len(willing.batches) == -(-1000 // MAX_WRITES_PER_BATCH) == 2
     for batch in willing.batches:
         assert {instance: len(names) for instance, names in batch.messages.items()} == {"a": 1, "b": 1, "c": 1}
     received: Counter[str] = Counter()

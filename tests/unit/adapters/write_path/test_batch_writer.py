@@ -42,7 +42,7 @@ class FakeIngester:
             self.run_task()
         return [[one.batch_id for one in commit] for commit in self.commits]
 
-    def ask(self, *commands):
+    def execute(self, *commands):
         self.round_trips.append([command[0] for command in commands])
         return [self._reply(*command) for command in commands]
 
@@ -100,7 +100,7 @@ def test_each_batch_is_stored_once_in_order_and_before_its_task_ends(seed):
 
 
 def test_a_commit_closes_at_its_byte_limit(monkeypatch):
-    monkeypatch.setattr(batch_writer, "_MAX_BYTES_A_COMMIT", 8)
+    monkeypatch.setattr(batch_writer, "_MAX_BYTES_PER_COMMIT", 8)
     ingester = FakeIngester([message(str(number), "a") for number in range(9)], {"a": b"AA"})
     assert ingester.run_all() == [list("01234"), list("5678")]
 
