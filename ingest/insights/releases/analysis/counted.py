@@ -91,13 +91,16 @@ class FunctionSource(Protocol):
         """Return the change in CPU time per call that the profilers can explain."""
 
 
-def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource, smallest_change: float) -> Comparison:
+def with_calls(
+    by_function: Comparison, calls: CallComparison, source: FunctionSource, smallest_change: float
+) -> Comparison:
     """Add the verdicts on routes and tasks to a comparison of functions, and derive the overall verdict."""
     cpu = source.handler_cpu()
-    if cpu is None and found.verdict is ComparisonVerdict.LOAD:
-        return replace(found, why_not_per_call="Calls are not counted per route, and the mix of routes has changed.")
-    found = replace(
-        found,
+    if cpu is None and by_function.verdict is ComparisonVerdict.LOAD:
+        problem = "Calls are not counted per route, and the mix of routes has changed."
+        return replace(by_function, why_not_per_call=problem)
+    comparison = replace(
+        by_function,
         handlers=calls.changes,
         why_not_per_call=calls.problem,
         not_compared=calls.not_compared,
@@ -105,42 +108,99 @@ def with_calls(found: Comparison, calls: CallComparison, source: FunctionSource,
         scripts=calls.scripts,
         discounted=calls.discounted,
     )
-    if calls.changes is None and found.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD):
-        return found
-    cpu_signs = {one.signs.get(Measure.CPU, 0) for one in calls.changes or ()} - {0}
-    causes = [one for one in found.findings if one.is_cause and _is_plausible(one, cpu_signs)]
-    moved: list[FunctionChange] = []
-    if calls.scripts:  # a server's imports are a small part of its time
-        moved += [cause for cause in causes if _has_taken_over_imports(cause, source)]
-        causes = [cause for cause in causes if cause not in moved]
-    if cpu is not None and calls.changes is not None:
-        checked = [_by_handler(one, cpu, source, cpu_signs, smallest_change) for one in causes[:_MAX_CHECKED]]
-        causes = [*filter(None, checked), *(causes[_MAX_CHECKED:] if all(checked) else ())]
-    if cpu is not None:
-        moved += [one for one in causes if not _shows_in_handler(one, calls) and _has_moved(one, found, cpu, source)]
-        causes = [cause for cause in causes if cause not in moved]
-    found = replace(found, has_moved_work=any(one.code_points > 0 for one in moved))
-    causes = [_with_module(cause, source) if cause.function in IMPORT_FUNCTIONS else cause for cause in causes]
-    code_signs = cpu_signs | {int(np.sign(one.code_points)) for one in causes}
-    others = [
-        replace(one, is_cause=False, within=None, load_points=one.load_points if code_signs else one.points)
-        if one.is_certain
-        else one
-        for one in found.findings
-        if one.function not in {cause.function for cause in causes}
-    ]
-    signs = code_signs | {1 if one.is_worse else -1 for one in calls.changes or ()}
+    is_undecided = comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD)
+    if is_undecided and calls.changes is None:
+        return comparison
+    cpu_signs = {change.signs.get(Measure.CPU, 0) for change in calls.changes or ()} - {0}
+    plausible = [finding for finding in comparison.findings if finding.is_cause and _is_plausible(finding, cpu_signs)]
+    moved_imports = _moved_imports(plausible, calls, source)
+    confirmed = _confirmed_by_handlers(
+        _without(plausible, moved_imports), calls, cpu, source, cpu_signs, smallest_change
+    )
+    moved_work = _moved_work(confirmed, comparison, calls, cpu, source)
+    causes = [_with_module(cause, source) for cause in _without(confirmed, moved_work)]
+    has_moved_work = any(change.code_points > 0 for change in (*moved_imports, *moved_work))
+    return _with_verdict(replace(comparison, has_moved_work=has_moved_work), causes, cpu_signs)
+
+
+def _without(causes: Sequence[FunctionChange], excluded: Collection[FunctionChange]) -> list[FunctionChange]:
+    return [cause for cause in causes if cause not in excluded]
+
+
+def _moved_imports(
+    causes: Sequence[FunctionChange], calls: CallComparison, source: FunctionSource
+) -> list[FunctionChange]:
+    """Return the causes that mostly import modules which the other side imports elsewhere."""
+    if not calls.scripts:  # a server's imports are a small part of its time
+        return []
+    return [cause for cause in causes if _has_taken_over_imports(cause, source)]
+
+
+def _confirmed_by_handlers(
+    causes: Sequence[FunctionChange],
+    calls: CallComparison,
+    cpu: HandlerCpu | None,
+    source: FunctionSource,
+    cpu_signs: Collection[int],
+    smallest_change: float,
+) -> list[FunctionChange]:
+    """Return the causes that also changed within their handlers, or all if no handler was compared.
+
+    Only the largest are checked. The smaller ones are trusted if all of those are confirmed.
+    """
+    if cpu is None or calls.changes is None:
+        return list(causes)
+    largest, smaller = causes[:_MAX_CHECKED], causes[_MAX_CHECKED:]
+    checked = [_by_handler(cause, cpu, source, cpu_signs, smallest_change) for cause in largest]
+    confirmed = [cause for cause in checked if cause is not None]
+    if len(confirmed) < len(largest):
+        return confirmed
+    return [*confirmed, *smaller]
+
+
+def _moved_work(
+    causes: Sequence[FunctionChange],
+    comparison: Comparison,
+    calls: CallComparison,
+    cpu: HandlerCpu | None,
+    source: FunctionSource,
+) -> list[FunctionChange]:
+    """Return the causes that only exchanged work with other functions."""
+    if cpu is None:
+        return []
+    unseen = [cause for cause in causes if not _shows_in_handler(cause, calls)]
+    return [cause for cause in unseen if _has_moved(cause, comparison, cpu, source)]
+
+
+def _with_verdict(comparison: Comparison, causes: Sequence[FunctionChange], cpu_signs: set[int]) -> Comparison:
+    """Make ``causes`` the only causes, and derive the verdict from them and from the handlers that changed."""
+    code_signs = cpu_signs | {int(np.sign(cause.code_points)) for cause in causes}
+    signs = code_signs | {1 if change.is_worse else -1 for change in comparison.handlers or ()}
     verdict = verdict_of(1 in signs, -1 in signs) if signs else ComparisonVerdict.EQUAL
-    return replace(found, verdict=verdict, why_unsure="", findings=(*causes, *others))
+    named = {cause.function for cause in causes}
+    others = [
+        _as_no_cause(finding, has_code_changed=bool(code_signs))
+        for finding in comparison.findings
+        if finding.function not in named
+    ]
+    return replace(comparison, verdict=verdict, why_unsure="", findings=(*causes, *others))
 
 
-def _is_plausible(one: FunctionChange, cpu_signs: Collection[int]) -> bool:
+def _as_no_cause(finding: FunctionChange, *, has_code_changed: bool) -> FunctionChange:
+    """Unmark a function. If no code changed its CPU time, a significant change in share is all due to the load."""
+    if not finding.is_certain:
+        return finding
+    load_points = finding.load_points if has_code_changed else finding.points
+    return replace(finding, is_cause=False, within=None, load_points=load_points)
+
+
+def _is_plausible(change: FunctionChange, cpu_signs: Collection[int]) -> bool:
     """Return whether a function may be a cause, given the directions in which the CPU time of handlers changed."""
-    if np.sign(one.code_points) in cpu_signs:
+    if np.sign(change.code_points) in cpu_signs:
         return True
     # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
-    is_contradicted = bool(cpu_signs) and one.change in (ChangeKind.GREW, ChangeKind.SHRANK)
-    return not (one.is_relocated or is_contradicted)
+    is_contradicted = bool(cpu_signs) and change.change in (ChangeKind.GREW, ChangeKind.SHRANK)
+    return not (change.is_relocated or is_contradicted)
 
 
 def _has_taken_over_imports(change: FunctionChange, source: FunctionSource) -> bool:
@@ -193,15 +253,15 @@ def _has_moved(change: FunctionChange, comparison: Comparison, cpu: HandlerCpu, 
 
 
 def _by_handler(
-    one: FunctionChange, cpu: HandlerCpu, source: FunctionSource, cpu_signs: Collection[int], smallest_change: float
+    change: FunctionChange, cpu: HandlerCpu, source: FunctionSource, cpu_signs: Collection[int], smallest_change: float
 ) -> FunctionChange | None:
     """Add a function's cost per call to its change. Return None if the mix of handlers, sampling or
     the profiler explains the change.
     """
-    own_ns, sign = source.function_cpu(one.function), int(np.sign(one.code_points))
+    own_ns, sign = source.function_cpu(change.function), int(np.sign(change.code_points))
     if 2 * own_ns[:, -1].sum() > own_ns.sum():  # background work, on which calls have no bearing
         is_chance = _is_sampling_noise(own_ns.sum(axis=1), cpu.cpu_ns.sum(axis=1), source.stack_ns(), is_trusted=True)
-        return None if is_chance else one
+        return None if is_chance else change
     parts = np.divide(own_ns, cpu.cpu_ns, out=np.zeros_like(own_ns), where=cpu.cpu_ns > 0)[:, :-1]
     is_run = (cpu.mean_ns.min(axis=0) > 0) & (parts.max(axis=0) > 0)
     weights = (cpu.cpu_ns / cpu.cpu_ns.sum(axis=1, keepdims=True)).max(axis=0)[:-1]
@@ -209,12 +269,12 @@ def _by_handler(
     added = (parts[1] - parts[0]) / np.maximum(1 - parts.min(axis=0), MIN_REMAINING_IN_HANDLERS)
     remaining = sign * float(added[is_run] @ weights[is_run])
     if (
-        remaining < max(smallest_change, MIN_REMAINING_IN_HANDLERS * abs(one.code_points) / 100)
+        remaining < max(smallest_change, MIN_REMAINING_IN_HANDLERS * abs(change.code_points) / 100)
         and sign not in cpu_signs
     ):
         return None
     if not is_run.any():
-        return one
+        return change
     calls = cpu.calls[1]
     before, after = np.average((parts * cpu.mean_ns)[:, is_run], axis=1, weights=calls[is_run]).tolist()
     # Functions of unchanged code also speed up and slow down unevenly. A small change must show in its handlers.
@@ -228,10 +288,10 @@ def _by_handler(
     if is_chance or abs(after - before) <= source.overhead_ns(*handlers):
         return None
     is_everywhere = is_run.sum() >= MIN_HANDLERS and calls[is_run].sum() >= EVERYWHERE_FRACTION * calls.sum()
-    was, now = source.function_stacks(one.function) if sign > 0 else ({}, {})
+    was, now = source.function_stacks(change.function) if sign > 0 else ({}, {})
     if (site := grown_line(was, now)) and source.has_few_samples(site):
         site = None
-    return replace(one, cost=FunctionCost(handlers, bool(is_everywhere), before, after, site))
+    return replace(change, cost=FunctionCost(handlers, bool(is_everywhere), before, after, site))
 
 
 def _is_sampling_noise(own_ns: F64, total_ns: F64, stack_ns: Sequence[float], *, is_trusted: bool) -> bool:
@@ -247,7 +307,9 @@ def _is_sampling_noise(own_ns: F64, total_ns: F64, stack_ns: Sequence[float], *,
 
 
 def _with_module(change: FunctionChange, source: FunctionSource) -> FunctionChange:
-    """Add the module that changed most to a function that all imports share."""
+    """Add the module that changed most to a function that all imports share. Other functions stay as they are."""
+    if change.function not in IMPORT_FUNCTIONS:
+        return change
     smaller, larger = source.function_stacks(change.function)[:: int(np.sign(change.code_points))]
     if (site := grown_line(smaller, larger)) is None:
         return change
