@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import compress
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -70,6 +70,20 @@ class Proposal:
     outside_service: frozenset[Handler] = frozenset()
 
 
+class _Sides(NamedTuple):
+    """The calls of some handlers on both sides."""
+
+    handlers: Sequence[Handler]
+    left: CallSide
+    right: CallSide
+    is_replayed: Mask  #: both sides made the same calls
+
+    def of(self, chosen: Mask) -> _Sides:
+        """Return the sides of the ``chosen`` handlers only."""
+        handlers = list(compress(self.handlers, chosen))
+        return _Sides(handlers, self.left.of(chosen), self.right.of(chosen), self.is_replayed[chosen])
+
+
 def propose_changes(
     handlers: Sequence[Handler],
     left: CallSide,
@@ -82,72 +96,141 @@ def propose_changes(
     ``kinds`` has the handlers that are not ordinary.
     """
     is_replayed = replayed(left, right)
-    is_enough = [one.has_steps | (one.calls >= MIN_CALLS) for one in (left, right)]
-    is_compared = is_replayed | (is_enough[0] & is_enough[1])
-    # Version 0.8 of the profiler sends no method, names routes differently, and measures only a part of a request.
-    with_methods = {any(one.method for one in compress(handlers, side.calls)) for side in (left, right)}
-    is_foreign = np.array([len(with_methods) > 1 and one.label == LABEL_ROUTE for one in handlers], np.bool_)
-    is_compared &= ~is_foreign
-    warm = left.without_warm_up(), right.without_warm_up()
+    is_foreign = _is_foreign(handlers, left, right)
     is_stream = np.array([kinds.get(handler) is CallKind.STREAM for handler in handlers], np.bool_)
-    separate = list(_new_handlers(handlers, *warm, is_enough[1] & ~is_foreign & ~is_stream))
-    skipped = tuple(
-        UncomparedHandler(
-            handlers[at], _OTHER_PROFILER if is_foreign[at] else _too_few(left.calls[at], right.calls[at])
-        )
-        for at in np.flatnonzero(~is_compared & (right.calls + left.calls * ~is_foreign > 0)).tolist()
-        if handlers[at] not in {one.handler for one in separate}
-    )
-    if not is_compared.any() and not separate:
-        return Proposal(CallComparison(None, skipped, "No route or task has enough calls on both sides."))
-    stream_limits: tuple[str, ...] = ()
-    if (streams := is_compared & is_stream).any():
-        sides = left.of(streams), right.of(streams)
-        separate += _stream_changes(list(compress(handlers, streams)), *sides, is_replayed[streams])
-        has_first_bytes = all(side.total(Measure.FIRST_BYTE_TIME) for side in sides)
-        stream_limits = (_STREAMS.format(" and the time to their first bytes" if has_first_bytes else ""),)
-        is_compared &= ~is_stream
+    is_comparable = (is_replayed | (_has_enough_calls(left) & _has_enough_calls(right))) & ~is_foreign
+    whole = _Sides(handlers, left, right, is_replayed)
+    warm = _Sides(handlers, left.without_warm_up(), right.without_warm_up(), is_replayed)
+
+    may_be_new = _has_enough_calls(right) & ~is_foreign & ~is_stream
+    new = tuple(_new_handlers(handlers, warm.left, warm.right, may_be_new))
+    uncompared = tuple(_uncompared(whole, is_comparable, is_foreign, {change.handler for change in new}))
+    if not is_comparable.any() and not new:
+        return Proposal(CallComparison(None, uncompared, "No route or task has enough calls on both sides."))
+
+    stream_changes, stream_limits = _compare_streams(whole, is_comparable & is_stream)
+    separate = CallComparison((*new, *stream_changes), uncompared, limits=stream_limits)
+    is_compared = is_comparable & ~is_stream
     if not is_compared.any():
-        return Proposal(CallComparison(tuple(separate), skipped, limits=stream_limits))
+        return Proposal(separate)
+
     is_frequent = is_compared & (np.minimum(left.calls, right.calls) >= MIN_CALLS)
-    points = _handler_points(*warm, is_compared, is_frequent)
+    changes, outside_service = _compare_ordinary(warm, is_compared, is_frequent, smallest_change, kinds)
+    return _proposal(warm.of(is_compared), changes, separate, outside_service, smallest_change)
+
+
+def _has_enough_calls(side: CallSide) -> Mask:
+    return side.has_steps | (side.calls >= MIN_CALLS)
+
+
+def _is_foreign(handlers: Sequence[Handler], left: CallSide, right: CallSide) -> Mask:
+    """Return which handlers the two sides measure differently: all routes, if only one side has methods.
+
+    Version 0.8 of the profiler sends no method, names routes differently, and measures only a part of a request.
+    """
+    had_methods, has_methods = (
+        any(handler.method for handler in compress(handlers, side.calls)) for side in (left, right)
+    )
+    return np.array([had_methods != has_methods and handler.label == LABEL_ROUTE for handler in handlers], np.bool_)
+
+
+def _uncompared(
+    sides: _Sides, is_comparable: Mask, is_foreign: Mask, new: Collection[Handler]
+) -> Iterator[UncomparedHandler]:
+    """Yield the handlers that have calls, but no verdict."""
+    before, after = sides.left.calls, sides.right.calls
+    has_calls = after + before * ~is_foreign > 0
+    for at in np.flatnonzero(has_calls & ~is_comparable).tolist():
+        if sides.handlers[at] not in new:
+            reason = _OTHER_PROFILER if is_foreign[at] else _too_few(before[at], after[at])
+            yield UncomparedHandler(sides.handlers[at], reason)
+
+
+def _compare_streams(sides: _Sides, is_stream: Mask) -> tuple[tuple[HandlerChange, ...], tuple[str, ...]]:
+    """Return the changes of streams, and the sentence on what is not judged for them."""
+    if not is_stream.any():
+        return (), ()
+    streams = sides.of(is_stream)
+    has_first_bytes = all(side.total(Measure.FIRST_BYTE_TIME) for side in (streams.left, streams.right))
+    limit = _STREAMS.format(" and the time to their first bytes" if has_first_bytes else "")
+    return tuple(_stream_changes(streams)), (limit,)
+
+
+def _compare_ordinary(
+    sides: _Sides, is_compared: Mask, is_frequent: Mask, smallest_change: float, kinds: Mapping[Handler, CallKind]
+) -> tuple[dict[Handler, HandlerChange], frozenset[Handler]]:
+    """Return the changes of handlers other than streams, and :attr:`Proposal.outside_service`.
+
+    A few calls can have any cost. So rare handlers are judged beside the frequent ones, but not the reverse.
+    """
+    points = _handler_points(sides.left, sides.right, is_compared, is_frequent)
 
     def changes_among(chosen: Mask) -> dict[Handler, HandlerChange]:
-        before, after = (side.of(chosen) for side in warm)
         sizes = {measure: column[chosen] for measure, column in points.items()}
-        names = list(compress(handlers, chosen))
-        return {
-            one.handler: one
-            for one in _changes(names, before, after, is_replayed[chosen], sizes, smallest_change, kinds)
-        }
+        return {change.handler: change for change in _changes(sides.of(chosen), sizes, smallest_change, kinds)}
 
-    # A few calls can have any cost. So rare handlers are judged beside the frequent ones, but not the reverse.
-    by_handler, rare = changes_among(is_compared), frozenset(compress(handlers, ~is_frequent))
-    of_frequent = by_handler if is_frequent.any() else {}
-    if is_frequent.any() and (is_frequent != is_compared).any():
-        of_frequent = changes_among(is_frequent)
-        by_handler = {
-            name: one for name, one in by_handler.items() if name in rare or name == WHOLE_SERVICE
-        } | of_frequent
-    changes = (*by_handler.values(), *separate)
-    handlers, (left, right) = list(compress(handlers, is_compared)), (one.of(is_compared) for one in warm)
-    reported = {one.handler for one in changes if Measure.CPU in one.sizes}
-    common = _cpu_factor(left, right, np.array([one not in reported and not one.is_mixture for one in handlers])) - 1
-    limits = {
-        _COMMON_RISE.format(100 * common): common >= MIN_CPU_CHANGE and WHOLE_SERVICE not in reported,
-        _COMMON_FALL.format(-100 * common): common <= -MIN_CPU_CHANGE,
-        _SHORT_RUN: not (left.has_steps & right.has_steps).any(),
-        _NO_OUTCOMES: left.has_outcomes.any() != right.has_outcomes.any(),
-    }
-    suspects = tuple(_suspects(handlers, left, right, changes, smallest_change))
-    comparison = CallComparison(changes, skipped, limits=(*compress(limits, limits.values()), *stream_limits))
+    among_all = changes_among(is_compared)
+    if not is_frequent.any():
+        return among_all, frozenset()
+    rare = frozenset(compress(sides.handlers, ~is_frequent))
+    if (is_frequent == is_compared).all():
+        changes = among_frequent = among_all
+    else:
+        among_frequent = changes_among(is_frequent)
+        of_rare = {
+            handler: change for handler, change in among_all.items() if handler in rare or handler == WHOLE_SERVICE
+        }
+        changes = of_rare | among_frequent
+    return changes, rare if WHOLE_SERVICE in among_frequent else frozenset()
+
+
+def _proposal(
+    compared: _Sides,
+    by_handler: Mapping[Handler, HandlerChange],
+    separate: CallComparison,
+    outside_service: frozenset[Handler],
+    smallest_change: float,
+) -> Proposal:
+    """Join the changes of ordinary handlers with those of new handlers and streams, and add what confirms them."""
+    handlers, left, right, _ = compared
+    changes = (*by_handler.values(), *(separate.changes or ()))
     controls = DurationControls(left, right)
-    hosts = {handler: controls.host_factor(at) for at, handler in enumerate(handlers) if handler in by_handler}
-    mixtures = frozenset(one for one in compress(handlers, ~is_replayed[is_compared]) if one.is_mixture)
-    if len(mixtures) == len(handlers):
-        mixtures |= {WHOLE_SERVICE}
-    outside_service = rare if WHOLE_SERVICE in of_frequent else frozenset()
-    return Proposal(comparison, hosts, suspects, controls.median_factor, mixtures, outside_service)
+    return Proposal(
+        replace(separate, changes=changes, limits=(*_limits(compared, changes), *separate.limits)),
+        host_factors={
+            handler: controls.host_factor(at) for at, handler in enumerate(handlers) if handler in by_handler
+        },
+        suspects=tuple(_suspects(handlers, left, right, changes, smallest_change)),
+        duration_factor=controls.median_factor,
+        mixtures=_mixtures(compared),
+        outside_service=outside_service,
+    )
+
+
+def _limits(compared: _Sides, changes: Sequence[HandlerChange]) -> Iterator[str]:
+    """Yield the sentences on what could not be judged."""
+    handlers, left, right, _ = compared
+    reported = {change.handler for change in changes if Measure.CPU in change.sizes}
+    is_reference = np.array([handler not in reported and not handler.is_mixture for handler in handlers])
+    common_change = _cpu_factor(left, right, is_reference) - 1
+    if common_change >= MIN_CPU_CHANGE and WHOLE_SERVICE not in reported:
+        yield _COMMON_RISE.format(100 * common_change)
+    if common_change <= -MIN_CPU_CHANGE:
+        yield _COMMON_FALL.format(-100 * common_change)
+    if not (left.has_steps & right.has_steps).any():
+        yield _SHORT_RUN
+    if left.has_outcomes.any() != right.has_outcomes.any():
+        yield _NO_OUTCOMES
+
+
+def _mixtures(compared: _Sides) -> frozenset[Handler]:
+    """Return :attr:`Proposal.mixtures`. If every handler is one, so is the whole service."""
+    mixtures = frozenset(
+        handler for handler in compress(compared.handlers, ~compared.is_replayed) if handler.is_mixture
+    )
+    if len(mixtures) == len(compared.handlers):
+        return mixtures | {WHOLE_SERVICE}
+    return mixtures
 
 
 def _too_few(before: float, after: float) -> str:
@@ -155,14 +238,9 @@ def _too_few(before: float, after: float) -> str:
 
 
 def _changes(
-    handlers: Sequence[Handler],
-    left: CallSide,
-    right: CallSide,
-    is_replayed: Mask,
-    points: Mapping[Measure, F64],
-    smallest_change: float,
-    kinds: Mapping[Handler, CallKind],
+    sides: _Sides, points: Mapping[Measure, F64], smallest_change: float, kinds: Mapping[Handler, CallKind]
 ) -> Iterator[HandlerChange]:
+    handlers, left, right, is_replayed = sides
     is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
     cpu, common_cpu = cpu_signs(left, right, is_material)
     has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
@@ -195,10 +273,9 @@ def _changes(
         yield HandlerChange(WHOLE_SERVICE, before, after, sizes, {})
 
 
-def _stream_changes(
-    handlers: Sequence[Handler], left: CallSide, right: CallSide, is_replayed: Mask
-) -> Iterator[HandlerChange]:
+def _stream_changes(sides: _Sides) -> Iterator[HandlerChange]:
     """Judge streams by their outcomes and first bytes. Their other measures depend on how long their clients stay."""
+    handlers, left, right, is_replayed = sides
     measures = (*measures_of(MeasureKind.OUTCOME), Measure.FIRST_BYTE_TIME)
     signs = {measure: mean_signs(left, right, measure, is_replayed) for measure in measures}
     for at, handler in enumerate(handlers):
@@ -214,7 +291,9 @@ def _suspects(
     smallest_change: float,
 ) -> Iterator[HandlerChange]:
     before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
-    known = {one.handler for one in changes if one.sizes.keys() & {Measure.CPU, *measures_of(MeasureKind.COUNT)}}
+    known = {
+        change.handler for change in changes if change.sizes.keys() & {Measure.CPU, *measures_of(MeasureKind.COUNT)}
+    }
     has_grown = (after > before) & right.has_steps
     if (
         len(handlers) >= MIN_HANDLERS
@@ -225,7 +304,7 @@ def _suspects(
         was, now = (side.mixed_summary(right.calls) for side in (left, right))
         yield HandlerChange(WHOLE_SERVICE, was, now, {Measure.CPU: float(points.sum())}, {})
     has_grown &= points >= 100 * smallest_change
-    has_grown &= [one not in known and not one.is_mixture for one in handlers]
+    has_grown &= [handler not in known and not handler.is_mixture for handler in handlers]
     # On a slower machine all handlers grow, so those that grew beyond the median come first.
     excess_ns = (after - before * np.median(after / np.maximum(before, 1.0))) * right.calls
     for at in sorted(np.flatnonzero(has_grown).tolist(), key=lambda at: -excess_ns[at])[:_MAX_SUSPECTS]:
@@ -237,7 +316,7 @@ def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
 
     Handlers that changed together excuse each other, so whatever can serve as an excuse counts here too.
     """
-    before, after = (float(one.mean(Measure.DURATION) @ right.calls) for one in (left, right))
+    before, after = (float(side.mean(Measure.DURATION) @ right.calls) for side in (left, right))
     sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
     has_changed = (signs == sign) | (sign * DurationControls(left, right).proven >= np.log1p(MIN_CHANGE))
     is_common = (signs == sign).any() and has_changed.sum() >= max(2, MAJORITY * len(signs))
@@ -314,5 +393,5 @@ def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     """
     points: F64 = 100 * (right.mean(measure) - left.mean(measure))
     if MEASURE_TABLE[measure].kind is not MeasureKind.OUTCOME:
-        points *= np.maximum(*(one.calls / (one.total(measure) or np.inf) for one in (left, right)))
+        points *= np.maximum(*(side.calls / (side.total(measure) or np.inf) for side in (left, right)))
     return points
