@@ -62,12 +62,18 @@ def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     if scripts := result.get("scripts", [])[:_MAX_ROWS]:
         per_run = [[*_run_costs(script), script["name"]] for script in scripts]
         lines += ["", table([*_PER_RUN, "script"], per_run, right=range(len(_PER_RUN)))]
-    # Beside verdicts on routes, only the functions that the summary names are of interest.
-    listed = [one for one in result["findings"] if not result.get("per_call") or one["function"] in result["named"]]
-    rows = [[*_numbers(one), _why(one), one["function"]] for one in listed[:_MAX_ROWS]]
+    listed = [finding for finding in result["findings"] if _is_listed(finding, result)]
+    rows = [[*_numbers(finding), _why(finding), finding["function"]] for finding in listed[:_MAX_ROWS]]
     if rows:
         lines += ["", table(["base", "head", "points", "", "function"], rows, right=(0, 1, 2))]
     return "\n".join(lines)
+
+
+def _is_listed(finding: Mapping[str, Any], result: Mapping[str, Any]) -> bool:
+    """Beside verdicts on routes, a function is of interest only if the summary names it or no route covers it."""
+    return (
+        not result.get("per_call") or finding["function"] in result["named"] or finding.get("is_outside_calls", False)
+    )
 
 
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:

@@ -77,6 +77,9 @@ class FindingResponse(serializers.Serializer):
         )
     )
     load_points = serializers.FloatField(help_text="The part of `points` that is due to a change of load.")
+    is_outside_calls = serializers.BooleanField(
+        help_text="Whether the function changed within the work outside calls. Always false if no calls are counted."
+    )
     within = CallerSharesResponse(
         allow_null=True,
         help_text=(

@@ -12,6 +12,7 @@ import numpy as np
 
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.insights.calls.outside import outside_calls
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.sample_counts import has_few_samples
 from ingest.insights.calls.series import CallSource, CountedCalls
@@ -28,6 +29,7 @@ from ingest.insights.releases.analysis.discounts import with_discounted
 from ingest.insights.releases.analysis.killed_calls import with_killed_calls
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
+from ingest.insights.releases.analysis.outside_calls import OutsideCpu
 from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.profilers import without_overhead
@@ -53,6 +55,7 @@ from ingest.profiles.calls import (
     handler_of,
 )
 from ingest.profiles.durations import DurationHistogram
+from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, none_of
@@ -153,6 +156,31 @@ class CallComparer:
             for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
                 totals[at, self._column_of(line.labels)] += sum(line.values)
         return totals
+
+    def outside_cpu(self, cpu: HandlerCpu, smallest_change: float) -> OutsideCpu | None:
+        """Return the work outside calls, or None if its share is below ``smallest_change`` on both sides."""
+        total_ns = cpu.cpu_ns.sum(axis=1)
+        if not total_ns.all():
+            return None
+        shares = cpu.cpu_ns / total_ns[:, None]
+        if shares[:, -1].max() < smallest_change:
+            return None
+        function_shares: dict[str, F64] = defaultdict(lambda: np.zeros(2))
+        for at, sel in enumerate(self._selections):
+            profile = self._log.value(self._querier.merge_by_name(outside_calls(sel, self._handlers), None))
+            for function, _, function_ns in top_functions(profile):
+                function_shares[function][at] = function_ns / total_ns[at]
+        is_traffic = np.array([self._kinds.get(handler) is not CallKind.HEALTH_CHECK for handler in self._handlers])
+        active_ms = np.array([_active_ms(side) for side in self._counted])
+        cpu_rates, call_rates = total_ns / active_ms, cpu.calls @ is_traffic / active_ms
+        has_traffic = call_rates.all() and (shares[:, :-1] @ is_traffic).max() >= smallest_change
+        traffic_factor = float(call_rates[1] / call_rates[0]) if has_traffic else None
+        return OutsideCpu(shares[:, -1], dict(function_shares), float(cpu_rates[1] / cpu_rates[0]), traffic_factor)
+
+    @property
+    def has_only_health_checks(self) -> bool:
+        """Whether neither side has other calls."""
+        return all(self._kinds.get(handler) is CallKind.HEALTH_CHECK for handler in self._handlers)
 
     @cached_property
     def profiles(self) -> Sequence[StackProfile]:
@@ -350,6 +378,12 @@ def runs_by_script(querier: Querier, log: QueryLog, sel: Selection) -> Runs:
     for run in read_runs(ProcessStateReader(querier, log.value), sel):
         summaries[Handler(LABEL_TASK, run.script)].append(run.summary)
     return summaries
+
+
+def _active_ms(counted: CountedCalls) -> int:
+    """Return the time from the first to the last step with CPU time, of which there must be one."""
+    steps = np.flatnonzero(sum(line.cost for line in counted.series if line.cost is not None))
+    return int(counted.edges_ms[steps[-1] + 1] - counted.edges_ms[steps[0]])
 
 
 def _with_function(sel: Selection, function: str) -> Selection:

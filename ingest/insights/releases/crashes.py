@@ -45,6 +45,9 @@ def with_crashes(
         before, after = map(successful_kinds, (left, right))
     except QueryRejectedError:  # the rest of the comparison is valid
         return comparison
+    if CallKind.HEALTH_CHECK in after:  # a process that answers probes may still do none of its work
+        before.discard(CallKind.HEALTH_CHECK)
+        after.discard(CallKind.HEALTH_CHECK)
     if before - {CallKind.RUN}:  # a migration that succeeds does not show that the server starts
         after.discard(CallKind.RUN)
     # A program that never counts calls has worked if it has enough profiles for a verdict.

@@ -97,6 +97,7 @@ class FunctionChange:
     is_relocated: bool = False  #: it is new or gone, and the other side does similar work in the same place
     cost: FunctionCost | None = None  #: set for the main causes if calls are counted
     module: str = ""  #: for a cause that all imports share: the module that changed most, if calls are counted
+    is_outside_calls: bool = False  #: calls are counted, but it changed within the work outside them
 
     @property
     def points(self) -> float:

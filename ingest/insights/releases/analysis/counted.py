@@ -26,6 +26,7 @@ from ingest.insights.releases.analysis.comparison import (
 )
 from ingest.insights.releases.analysis.cpu_time import shared_change
 from ingest.insights.releases.analysis.moved_imports import moved_import_share
+from ingest.insights.releases.analysis.outside_calls import OutsideCpu, with_outside_changes
 from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
@@ -74,6 +75,13 @@ class FunctionSource(Protocol):
     def function_cpu(self, function: str) -> F64:
         """Return the CPU time of one function."""
 
+    def outside_cpu(self, cpu: HandlerCpu, smallest_change: float) -> OutsideCpu | None:
+        """Return the work outside calls, or None if there is too little for a change."""
+
+    @property
+    def has_only_health_checks(self) -> bool:
+        """Whether neither side has other calls."""
+
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the stacks that contain a function."""
 
@@ -111,6 +119,11 @@ def with_calls(
     is_undecided = comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD)
     if is_undecided and calls.changes is None:
         return comparison
+    if comparison.verdict is ComparisonVerdict.UNSURE and source.has_only_health_checks and not calls.changes:
+        return comparison  # unchanged probes say nothing about the service's work
+    has_changes = any(finding.is_certain for finding in comparison.findings)
+    if cpu is not None and has_changes and (outside := source.outside_cpu(cpu, smallest_change)):
+        comparison = with_outside_changes(comparison, outside)
     cpu_signs = {change.signs.get(Measure.CPU, 0) for change in calls.changes or ()} - {0}
     plausible = [finding for finding in comparison.findings if finding.is_cause and _is_plausible(finding, cpu_signs)]
     moved_imports = _moved_imports(plausible, calls, source)
@@ -176,14 +189,29 @@ def _with_verdict(comparison: Comparison, causes: Sequence[FunctionChange], cpu_
     """Make ``causes`` the only causes, and derive the verdict from them and from the handlers that changed."""
     code_signs = cpu_signs | {int(np.sign(cause.code_points)) for cause in causes}
     signs = code_signs | {1 if change.is_worse else -1 for change in comparison.handlers or ()}
-    verdict = verdict_of(1 in signs, -1 in signs) if signs else ComparisonVerdict.EQUAL
+    verdict = verdict_of(1 in signs, -1 in signs) if signs else _verdict_without_causes(comparison)
     named = {cause.function for cause in causes}
+    is_rename = verdict is ComparisonVerdict.CHANGED and not signs
     others = [
-        _as_no_cause(finding, has_code_changed=bool(code_signs))
+        _as_no_cause(finding, has_code_changed=bool(code_signs) or (is_rename and finding.is_outside_calls))
         for finding in comparison.findings
         if finding.function not in named
     ]
-    return replace(comparison, verdict=verdict, why_unsure="", findings=(*causes, *others))
+    moved = _renamed_outside_calls(comparison) if is_rename else comparison.moved
+    return replace(comparison, verdict=verdict, why_unsure="", findings=(*causes, *others), moved=moved)
+
+
+def _verdict_without_causes(comparison: Comparison) -> ComparisonVerdict:
+    """Return the verdict if no handler changed and no cause was confirmed. Only the work outside calls is left."""
+    outside = [finding for finding in comparison.findings if finding.is_outside_calls]
+    if not outside or any(finding.is_cause for finding in outside):  # a refuted cause also explains the other shifts
+        return ComparisonVerdict.EQUAL
+    return ComparisonVerdict.CHANGED if _renamed_outside_calls(comparison) else ComparisonVerdict.LOAD
+
+
+def _renamed_outside_calls(comparison: Comparison) -> tuple[tuple[str, str], ...]:
+    outside = {finding.function for finding in comparison.findings if finding.is_outside_calls}
+    return tuple(pair for pair in comparison.moved if outside.issuperset(pair))
 
 
 def _as_no_cause(finding: FunctionChange, *, has_code_changed: bool) -> FunctionChange:
@@ -196,7 +224,7 @@ def _as_no_cause(finding: FunctionChange, *, has_code_changed: bool) -> Function
 
 def _is_plausible(change: FunctionChange, cpu_signs: Collection[int]) -> bool:
     """Return whether a function may be a cause, given the directions in which the CPU time of handlers changed."""
-    if np.sign(change.code_points) in cpu_signs:
+    if change.is_outside_calls or np.sign(change.code_points) in cpu_signs:
         return True
     # If most of a handler gets slower, its stacks look like more load and a faster remainder, and vice versa.
     is_contradicted = bool(cpu_signs) and change.change in (ChangeKind.GREW, ChangeKind.SHRANK)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -80,12 +80,11 @@ def summary_lines(
         subject = "No function" if comparison.handlers is None else "No cost per call changed, and no function"
         return [f"{subject} changed significantly (threshold: {_percent(smallest_change)} of {resource})."]
     if comparison.verdict is ComparisonVerdict.LOAD:
-        one = _most_shifted(comparison)
-        shares = f"from {_percent(one.left_share)} to {_percent(one.right_share)} of {resource}"
-        return [f"The load changed: {escape(one.function)} went {shares}, but no part of it changed by itself."]
+        shift = _describe_shift(_most_shifted(comparison), resource, escape)
+        return [f"The load changed: {shift}, but no part of it changed by itself."]
     causes = further_causes(comparison)
     if comparison.handlers:
-        lines = [describe_handler(one, release, escape) for one in comparison.handlers]
+        lines = [describe_handler(change, release, escape) for change in comparison.handlers]
         return [*lines, lead + _describe_causes(causes, resource, escape)] if causes else lines
     if not causes and comparison.moved:
         old, new = map(escape, comparison.moved[0])
@@ -96,22 +95,23 @@ def summary_lines(
 def further_causes(comparison: Comparison) -> list[FunctionChange]:
     """Return the functions that caused a change, except those that the lines of changed handlers already explain."""
     traced = [
-        one
-        for one in comparison.handlers or ()
-        if one.causes.keys() & {*measures_of(MeasureKind.CPU, MeasureKind.COUNT)}
+        change
+        for change in comparison.handlers or ()
+        if change.causes.keys() & {*measures_of(MeasureKind.CPU, MeasureKind.COUNT)}
     ]
-    sites = {cause.site.function for one in traced for cause in one.causes.values()}
+    sites = {cause.site.function for change in traced for cause in change.causes.values()}
 
     def is_explained(cost: FunctionCost | None) -> bool:
         if cost is None:
             return bool(traced)
         if cost.is_everywhere and cost.left_ns < MOSTLY_NEW_FRACTION * cost.right_ns:
-            return any(one.handler == WHOLE_SERVICE for one in traced)
+            return any(change.handler == WHOLE_SERVICE for change in traced)
         return (cost.site is not None and cost.site.function in sites) or any(
-            one.handler in cost.handlers for one in traced
+            change.handler in cost.handlers for change in traced
         )
 
-    return [one for one in comparison.findings if one.is_cause and not is_explained(one.cost)]
+    causes = (finding for finding in comparison.findings if finding.is_cause)
+    return [cause for cause in causes if cause.is_outside_calls or not is_explained(cause.cost)]
 
 
 def blamed_upgrades(comparison: Comparison) -> set[Upgrade]:
@@ -125,9 +125,19 @@ def caveat(comparison: Comparison, escape: Escape = str) -> str:
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
     if comparison.verdict is not ComparisonVerdict.EQUAL:  # otherwise the summary has them
         notes += describe_discounted(comparison.discounted, escape)
-    if comparison.verdict is ComparisonVerdict.LOAD:
-        notes.insert(0, "Without call counts per route, a handler that got slower as a whole looks the same.")
-    return " ".join(notes)
+    return " ".join([*_load_caveat(comparison, escape), *notes])
+
+
+def _load_caveat(comparison: Comparison, escape: Escape) -> Iterator[str]:
+    """Yield the sentence on a shift that may be either load or a regression, if there is one."""
+    outside = [finding for finding in comparison.findings if finding.is_outside_calls]
+    if comparison.verdict is ComparisonVerdict.LOAD and outside:
+        yield "This work is outside calls, where a function that got slower as a whole looks the same."
+    elif comparison.verdict is ComparisonVerdict.LOAD:
+        yield "Without call counts per route, a handler that got slower as a whole looks the same."
+    elif comparison.handlers and outside and not any(finding.is_cause for finding in outside):
+        shift = _describe_shift(_most_shifted(comparison), _RESOURCES["cpu"], escape)
+        yield f"Outside calls, {shift}; more load and slower code look the same there."
 
 
 def functions_named(comparison: Comparison) -> list[str]:
@@ -161,10 +171,16 @@ def _discounts(comparison: Comparison, escape: Escape) -> list[str]:
 def _most_shifted(comparison: Comparison) -> FunctionChange:
     """Return the function whose share rose most because of a change of load.
 
-    If no share rose, return the function whose share fell most. In a tie, a caller is preferred to its callee.
+    If no share rose, return the function whose share fell most. In a tie, a caller is preferred to its callee. If calls
+    are counted, they account for all shifts but those outside calls.
     """
-    certain = (one for one in comparison.findings if one.is_certain)
-    return max(certain, key=lambda one: (one.points > 0, abs(one.points)))
+    certain = (finding for finding in comparison.findings if finding.is_certain)
+    return max(certain, key=lambda finding: (finding.is_outside_calls, finding.points > 0, abs(finding.points)))
+
+
+def _describe_shift(shift: FunctionChange, resource: str, escape: Escape) -> str:
+    shares = f"from {_percent(shift.left_share)} to {_percent(shift.right_share)}"
+    return f"{escape(shift.function)} went {shares} of {resource}"
 
 
 def _describe_causes(causes: Sequence[FunctionChange], resource: str, escape: Escape) -> str:

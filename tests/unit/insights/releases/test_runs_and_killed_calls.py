@@ -166,6 +166,12 @@ def test_a_release_that_serves_after_its_crashes_is_compared() -> None:
     assert compared(serving("1", 31, "", hung=0), head)["verdict"] == "equal"
 
 
+def test_answered_probes_do_not_excuse_a_crash() -> None:
+    probes = [Call(at, 0.01, (("method", "GET"), ("route", "/healthz")), (SERVER,)) for at in range(-700, -680)]
+    (head := crashing("2")).serve(-700, -680, probes)
+    assert compared(serving("1", 31, "", hung=0), head)["crashes"]["cause"] == "ImportError"
+
+
 def test_the_repair_of_a_release_that_only_crashed_is_not_slower() -> None:
     base, head = crashing("1"), release("2")
     head.serve(-700, -600, steady(-700, -600))
