@@ -33,6 +33,8 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     #: The greatest harm of each service that a message has named. Empty if an earlier version has sent it.
     announced_services: dict[str, Harm] = {}
     newly_broken: tuple[str, ...] = ()  #: the services because of which the latest further message became due
+    #: The keys of the broken symptoms that a message has covered. None if an earlier version has sent it.
+    announced_failures: tuple[str, ...] | None = None
     is_unobserved: bool = False  #: it closed without proof of a recovery
     is_intended: bool = False  #: a user has closed it, because the work was retired or changed on purpose
     #: What other incidents have announced of its services, and still goes on. No message may seem to revoke that.

@@ -16,7 +16,7 @@ from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.findings import Condition, Evidence, Finding
 from ingest.insights.findings.kinds import SYMPTOM_TRAITS, Harm, SymptomKind, SymptomTraits
 from ingest.insights.findings.shortfalls.shortfall import Shortfall
-from ingest.insights.incidents.thresholds import DEATH_MS, ONSET_MS
+from ingest.insights.incidents.thresholds import DEATH_MS, MANY_FAILURES, ONSET_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.profiles.calls import LABEL_TASK, Handler
 
@@ -109,6 +109,16 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def is_death(self) -> bool:
         """Whether processes have died or vanished."""
         return self.kind in (SymptomKind.DOWN, SymptomKind.DYING)
+
+    @property
+    def has_many_failures(self) -> bool:
+        """Whether a large part of its calls fail, even if that is not severe."""
+        return self.kind is SymptomKind.FAILING and self.added >= MANY_FAILURES
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether it has many failures, or severe ones."""
+        return self.has_many_failures or (self.kind is SymptomKind.FAILING and self.is_severe)
 
     @property
     def shortfall(self) -> Shortfall | None:

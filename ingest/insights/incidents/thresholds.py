@@ -25,6 +25,8 @@ RECURRENCE_MS: Final = 30 * MS_PER_MINUTE
 DEATH_MS: Final = 5 * MS_PER_MINUTE
 #: The starts of symptoms with one cause differ by at most this much, because rare routes show it late.
 ONSET_MS: Final = 10 * MS_PER_MINUTE
+#: Timeouts hover around the limit of severity. Once a message has shown this many failures, crossing it is no news.
+MANY_FAILURES: Final = 1 / 4
 #: A callee explains a slower call if its own added time is at least this fraction of the call's.
 MIN_EXPLAINED: Final = 0.25
 #: A route occupies a pool or a queue's workers only if this many of its calls are running on average.

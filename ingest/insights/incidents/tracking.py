@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.kinds import Harm, SymptomKind
 from ingest.insights.findings.suppression import SuppressionRule, first_rule
+from ingest.insights.incidents.failure_reasons import with_other_reasons
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
@@ -32,8 +33,6 @@ _MAX_ESCALATIONS: Final = 14
 #: After this many, a further message waits for the pause, and names all services that have broken meanwhile.
 _PROMPT_ESCALATIONS: Final = 6
 _ESCALATION_PAUSE_MS: Final = 10 * MS_PER_MINUTE
-#: Timeouts hover around the limit of severity. Once a message has shown this many failures, crossing it is no news.
-_MANY_FAILURES: Final = 1 / 4
 
 
 def track(
@@ -214,7 +213,10 @@ def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_
         return _announced(incident)
     if not incident.announced_services:  # an earlier version has announced it
         incident = replace(incident, announced_services=_named_services(incident))
-    news = sorted({symptom.service for symptom in current if _is_news(symptom, incident)})
+    if incident.announced_failures is None:  # likewise
+        incident = replace(incident, announced_failures=_named_failures(incident))
+    worse = [symptom for symptom in current if _is_news(symptom, incident)]
+    news = sorted({symptom.service for symptom in (*worse, *_new_failures(incident, current))})
     if news and _may_escalate(incident, now_ms):
         return _announced(
             replace(incident, escalations_ms=(*incident.escalations_ms, now_ms), newly_broken=tuple(news))
@@ -233,24 +235,45 @@ def _announced(incident: Incident) -> Incident:
     """Record what the message that is now due says."""
     current = [symptom for symptom in incident.symptoms if not symptom.is_over]
     harm = max(incident.announced_harm or Harm.MILD, *(symptom.harm for symptom in current))
-    if harm is Harm.SEVERE and any(map(_has_many_failures, current)):
+    if harm is Harm.SEVERE and any(symptom.has_many_failures for symptom in current):
         harm = Harm.BROKEN
     dead = (symptom.service for symptom in current if symptom.is_death and not symptom.is_unconfirmed)
     deaths = tuple(sorted({*incident.announced_deaths, *dead}))
-    return replace(incident, announced_harm=harm, announced_deaths=deaths, announced_services=_named_services(incident))
+    return replace(
+        incident,
+        announced_harm=harm,
+        announced_deaths=deaths,
+        announced_services=_named_services(incident),
+        announced_failures=_named_failures(incident),
+    )
+
+
+def _named_failures(incident: Incident) -> tuple[str, ...]:
+    earlier = incident.announced_failures or ()
+    current = (symptom for symptom in incident.symptoms if not symptom.is_over)
+    shown = {symptom.key for symptom in current if symptom.is_broken or symptom.harm is Harm.BROKEN}
+    return tuple(symptom.key for symptom in incident.symptoms if symptom.key in earlier or symptom.key in shown)
+
+
+def _new_failures(incident: Incident, current: Sequence[Symptom]) -> list[Symptom]:
+    """Return the routes and tasks that have broken since the last message, for a reason that no message has given."""
+    announced = [symptom for symptom in incident.symptoms if symptom.key in (incident.announced_failures or ())]
+    outages = [symptom for symptom in incident.symptoms if symptom.kind is SymptomKind.DOWN]
+
+    def is_new(failure: Symptom) -> bool:
+        was_down = any(outage.service == failure.service and outage.last_ms >= failure.episode_ms for outage in outages)
+        return failure in current and _is_lastingly_severe(failure) and not was_down
+
+    return list(filter(is_new, with_other_reasons(incident.symptoms, announced)))
 
 
 def _named_services(incident: Incident) -> dict[str, Harm]:
     harms = dict(incident.announced_services)
     for symptom in incident.symptoms:
         if not symptom.is_over:
-            harm = Harm.BROKEN if _has_many_failures(symptom) else symptom.harm
+            harm = Harm.BROKEN if symptom.has_many_failures else symptom.harm
             harms[symptom.service] = max(harm, harms.get(symptom.service, Harm.MILD))
     return harms
-
-
-def _has_many_failures(symptom: Symptom) -> bool:
-    return symptom.kind is SymptomKind.FAILING and symptom.added >= _MANY_FAILURES
 
 
 def _is_news(symptom: Symptom, incident: Incident) -> bool:
@@ -259,14 +282,18 @@ def _is_news(symptom: Symptom, incident: Incident) -> bool:
         return False
     if symptom.kind is SymptomKind.DOWN and symptom.service not in incident.announced_deaths:
         return True
-    is_burst = symptom.evidence is not None and symptom.last_ms - symptom.evidence.severe_ms <= EXACT_BURST_MS
-    if is_burst or not symptom.is_severe or not _persists(symptom):
+    if not _is_lastingly_severe(symptom):
         return False
     is_worst_so_far = symptom.harm > (incident.announced_harm or Harm.MILD)
     if symptom.is_death and symptom.service in incident.announced_deaths:
         return is_worst_so_far
     announced = incident.announced_services.get(symptom.service)
     return is_worst_so_far or announced is None or announced < Harm.BROKEN <= symptom.harm
+
+
+def _is_lastingly_severe(symptom: Symptom) -> bool:
+    is_burst = symptom.evidence is not None and symptom.last_ms - symptom.evidence.severe_ms <= EXACT_BURST_MS
+    return symptom.is_severe and not is_burst and _persists(symptom)
 
 
 def _ending(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:

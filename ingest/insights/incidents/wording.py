@@ -16,6 +16,7 @@ from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.findings import endpoint, service_page
 from ingest.insights.findings.kinds import Harm, SymptomKind
 from ingest.insights.findings.shortfalls.thresholds import MAX_LOWER_RATE_MS
+from ingest.insights.incidents.failure_reasons import with_other_reasons
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import ONSET_MS
@@ -31,6 +32,8 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 _MAX_NAMED_SERVICES: Final = 5
 _MAX_STATEMENT_CHARS: Final = 120
 _MAX_DEAD_SERVICES, _MAX_BROKEN_SERVICES = 20, 3
+#: Routes and tasks that fail for another reason get figures and a cause. Further ones are only listed.
+_MAX_OTHER_FAILURES: Final = 3
 _PLURALS: Final = {"is": "are", "was": "were", "keeps": "keep"}
 #: Symptoms whose starts and ends differ by less share one period in a message.
 _SAME_TIME_MS: Final = 3 * MS_PER_MINUTE
@@ -237,18 +240,50 @@ def _victim_details(incident: Incident) -> Iterator[Piece]:
     """Yield the figures of the worst victim in each service, for a few services. Those that are news are preferred."""
     lead, *others = _reported(incident)
     is_past = bool(incident.quiet_ms)
-    victims = sorted(
-        (other for other in others if _needs_figures(incident, lead, other)), key=lambda one: (one.harm, one.added)
-    )
-    worst = sorted(
-        {victim.service: victim for victim in victims}.values(), key=lambda one: one.service in incident.newly_broken
-    )
-    for victim in worst[-_MAX_BROKEN_SERVICES:]:
-        yield _words(" ")
-        if victim.service != lead.service:
-            yield from (_name(victim.service), _words(f" {victim.predicates[is_past]}: "))
+    victims = [other for other in others if _needs_figures(incident, lead, other)]
+    victims.sort(key=lambda victim: (victim.harm, victim.added))
+    worst = list({victim.service: victim for victim in victims}.values())
+    worst.sort(key=lambda victim: victim.service in incident.newly_broken)
+    shown = worst[-_MAX_BROKEN_SERVICES:]
+    for victim in shown:
         has_same_server = lead.cause.server is not None and victim.cause.server == lead.cause.server
-        yield from _sentence(victim, is_past, has_cause=has_same_server and victim.cause.reason != lead.cause.reason)
+        has_other_reason = has_same_server and victim.cause.reason != lead.cause.reason
+        yield from _victim_sentence(lead, victim, is_past, has_cause=has_other_reason)
+    yield from _other_failures(incident, worst, shown)
+
+
+def _other_failures(incident: Incident, worst: Sequence[Symptom], shown: Sequence[Symptom]) -> Iterator[Piece]:
+    """Name the routes and tasks that fail for another reason than the rest of their service, the latest first.
+
+    ``worst`` has the worst victim of each service, and ``shown`` those of them that already have a sentence.
+    """
+    lead, *others = reported = _reported(incident)
+    is_past = bool(incident.quiet_ms)
+    of_lead = [
+        other
+        for other in others
+        if other.key == incident.culprit.key or (other.service, other.handler) == (lead.service, lead.handler)
+    ]
+    failures = with_other_reasons(reported, (lead, *of_lead, *worst))
+    # A service with several reasons is not described by its name alone.
+    mixed = {failure.service for failure in failures}
+    failures += [victim for victim in worst if victim.is_broken and victim.service in mixed and victim not in shown]
+    failures.sort(key=lambda failure: -failure.episode_ms)
+    for failure in failures[:_MAX_OTHER_FAILURES]:
+        yield from _victim_sentence(lead, failure, is_past, has_cause=True)
+    if rest := failures[_MAX_OTHER_FAILURES:]:
+        titles = [
+            failure.title if failure.service == lead.service else f"{failure.service} {failure.title}"
+            for failure in rest
+        ]
+        yield from (_words(f" Also {'failed' if is_past else 'failing'}: "), *_listed(titles), _words("."))
+
+
+def _victim_sentence(lead: Symptom, victim: Symptom, is_past: bool, has_cause: bool) -> Iterator[Piece]:
+    yield _words(" ")
+    if victim.service != lead.service:
+        yield from (_name(victim.service), _words(f" {victim.predicates[is_past]}: "))
+    yield from _sentence(victim, is_past, has_cause)
 
 
 def _needs_figures(incident: Incident, lead: Symptom, victim: Symptom) -> bool:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import random
+from collections import defaultdict
 from collections.abc import Callable, Sequence
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
@@ -16,6 +19,7 @@ from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.tracking import track
 from ingest.insights.incidents.wording import as_alert, headline, plain, symptom_path
+from ingest.profiles.stacks.call_sites import CallSite
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
 
 
@@ -188,3 +192,64 @@ def test_services_that_break_one_after_another_are_all_named_in_a_few_messages()
     )
     assert all(name in firing[-1] for name in callers)
     assert len(firing) == 8
+
+
+#: What makes a route fail. Each is one reason, at whichever line it shows, except for a plain exception.
+_REASONS = (
+    {"exception": "KeyError"},
+    {"exception": "KeyError", "site": CallSite("helper", "/srv/helpers.py", 3)},
+    {"exception": "KeyError", "reason": "ENOSPC"},
+    {"exception": "HTTPError", "calls": "partner:443", "reason": "HTTP 503"},
+    {"exception": "HTTPError", "calls": "partner:443", "reason": "HTTP 401"},
+    {"exception": "HTTPError"},
+)
+
+
+def failing(service: str, route: str, start: int, minute: int, **cause: Any) -> Finding:
+    times = {"since_ms": at(start), "severe_ms": at(start)}
+    failures = {"measure": Measure.FAILURES, "before": 0.0, "after": 1.0, "is_severe": True}
+    return rise(service, route, minute - start, **times, **failures, **cause)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_each_reason_for_which_routes_break_is_named_in_time_and_notifies_at_most_once(seed: int) -> None:
+    rng = random.Random(seed)
+    outages = [
+        (rng.choice(["shop", "shop", "billing"]), f"/route{letter}", rng.randrange(10), rng.choice(_REASONS))
+        for letter in "abcdefg"[: rng.randint(2, 7)]
+    ]
+
+    def findings(minute: int) -> list[Finding]:
+        return [
+            failing(service, route, start, minute, **why) for service, route, start, why in outages if start < minute
+        ]
+
+    by_reason = defaultdict(list)
+    for service, route, start, why in outages:
+        by_reason[service, str(why), route if why.keys() == {"exception"} else ""].append((start, route))
+    sent = notifications((at(minute), findings(minute)) for minute in range(20))
+    firing = [(time_ms, plain(as_alert(incident).summary)) for time_ms, incident in sent if not incident.closed_ms]
+
+    assert len(firing) <= len(by_reason)
+    for (service, *_), routes in by_reason.items():
+        in_time = " ".join(text for time_ms, text in firing if time_ms <= at(min(routes)[0] + 5))
+        assert any(f"GET {route}" in in_time for _, route in routes), (service, routes, in_time)
+
+
+def test_a_route_that_breaks_at_another_line_gets_a_message_with_that_line() -> None:
+    def findings(minute: int) -> list[Finding]:
+        outages = (("/export", 0), ("/checkout", 6))
+        return [
+            failing("shop", route, start, minute, exception="KeyError") for route, start in outages if start < minute
+        ]
+
+    _, (time_ms, worse), _ = notifications((at(minute), findings(minute)) for minute in range(15))
+    assert time_ms == at(11)
+    assert "GET /checkout 0 % → 100 % failed, in checkout (shop.py:17): KeyError." in plain(as_alert(worse).summary)
+
+
+def test_an_upgrade_repeats_no_message_about_failures() -> None:
+    symptoms = linked([failing("shop", route, 0, 9, exception="KeyError") for route in ("/a", "/b")], at(9))
+    [announced] = track([], symptoms, lambda _: True, at(9))
+    [upgraded] = track([replace(announced, announced_failures=None)], symptoms, lambda _: True, at(10))
+    assert (upgraded.fired_ms, upgraded.escalations_ms) == (at(9), ())
