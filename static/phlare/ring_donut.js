@@ -8,7 +8,7 @@ const INNER = 0.65;
 const INNER_WIDTH = 0.17; // of all zones together
 const GAP = 0.002; // between two ingesters' shares, as a fraction of the circle
 const FADED = 0.16;
-const STATE_COLOURS = { ACTIVE: '--ok', JOINING: '--info', PENDING: '--info', LEAVING: '--warn', UNHEALTHY: '--bad', ABSENT: '--bad' }; // as in theme.css
+const STATE_COLOURS = { ACTIVE: '--ok', JOINING: '--info', PENDING: '--dim', LEAVING: '--warn', UNHEALTHY: '--bad', ABSENT: '--bad' }; // as in theme.css
 const SHADES = [1, 0.45, 0.7];
 
 const shades = new Map(); // id -> opacity

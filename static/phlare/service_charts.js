@@ -2,8 +2,20 @@
 // page's time range.
 import { quantity } from './format.js';
 import { MetricStrip } from './metric_strip.js';
-import { lineColour } from './time_chart.js';
+import { LEFT, lineColour } from './time_chart.js';
+import { UNITS } from './time_range.js';
 import { tickText } from './time_ticks.js';
+import { zonedFormat } from './time_zone.js';
+
+const NARROW = 448; // pixels; in a narrower plot, round times may give a single label
+
+/** The labels of both ends of a time axis. They have dates from half a day on, and seconds below ten minutes. */
+function endTexts(from, until) {
+  const length = until - from;
+  const date = length >= UNITS.d / 2 && { month: 'short', day: 'numeric' };
+  const clock = length < 3 * UNITS.d && { hour: '2-digit', minute: '2-digit', second: length < 10 * UNITS.m ? '2-digit' : undefined };
+  return [from, until].map((ms) => zonedFormat({ ...date, ...clock }).format(ms));
+}
 
 class ServiceChart extends MetricStrip {
   /** `figure` is rendered by time_chart.html. */
@@ -17,6 +29,19 @@ class ServiceChart extends MetricStrip {
     Object.assign(this, { figure, marks });
     figure.querySelectorAll('.key').forEach((key, line) => key.style.setProperty('--series', lineColour(line)));
     this.show({ series, from, until: from + lines[0].length * step, step, unit });
+  }
+
+  /** A narrow chart is labelled at both ends. */
+  timeAxis(bottom) {
+    if (this.wide >= NARROW) {
+      super.timeAxis(bottom);
+      return;
+    }
+    const [first, last] = endTexts(this.from, this.until);
+    for (const [text, x, align] of [[first, LEFT, 'left'], [last, LEFT + this.wide - 1, 'right']]) {
+      this.box('--line', x, bottom, 1, 4);
+      this.write(text, x, bottom + 13, align);
+    }
   }
 
   /** A click only moves the cursor: it is too easy to make for a change of the time range. */

@@ -117,11 +117,14 @@ export class TimeChart {
   }
 
   axes() {
-    const bottom = TOP + this.tall;
     for (const [value, y] of this.levels()) {
       this.box('--line', LEFT, Math.round(y), this.wide, 1);
       this.write(quantity(value, this.unit, this.axis?.step), LEFT - 6, y, 'right'); // a logarithmic scale has no step
     }
+    this.timeAxis(TOP + this.tall);
+  }
+
+  timeAxis(bottom) {
     const { step, ticks } = timeTicks(this.from, this.until, Math.max(2, Math.floor(this.wide / 64)));
     for (const tick of ticks) {
       const x = this.px(tick);

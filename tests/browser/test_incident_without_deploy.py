@@ -91,6 +91,21 @@ def test_the_finding_leads_to_the_line_and_then_to_the_host(open_page, incident)
     expect(page.locator(".line-head")).to_contain_text("web-2others")
 
 
+def test_narrow_charts_label_both_ends_of_their_time_axis(open_page, incident):
+    page = open_page(port=incident[0].port)
+    page.goto("/service?service=shop")
+    expect(page.get_by_role("slider", name="Duration")).to_be_visible()
+    clocks = page.evaluate(
+        """() => {
+            const written = [];
+            document.querySelector('.time-chart canvas').getContext('2d').fillText = (text) => written.push(text);
+            document.dispatchEvent(new Event('themechange'));
+            return written.filter((text) => text.includes(':'));
+        }"""
+    )
+    assert len(set(clocks)) == 2
+
+
 def test_dragging_over_a_bump_compares_it_with_the_time_before(open_page, incident):
     cluster, since_ms = incident
     page = open_page(port=cluster.port)

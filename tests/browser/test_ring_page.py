@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from ring.core.hashring import Snapshot
+from ring.core.states import InstanceState
 from tests.browser.conftest import HUGE, PHONE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
 from tests.support.browser.axe import in_light_colours
@@ -78,6 +79,13 @@ def test_the_ring_colour_reflects_the_ingester_state(open_page: OpenPage, state:
     page = open_ring(open_page(), ring_document(snapshot(members)))
     expect(page.locator("article")).to_have_count(4)
     assert hues(page) == {hue}
+
+
+def test_the_legend_has_every_state_in_its_own_colour(open_page: OpenPage) -> None:
+    entries = open_ring(open_page(), ring_document(snapshot([instance("i0", (1,), "A")]))).locator(".states span")
+    expect(entries).to_have_text([*(state.capitalize() for state in InstanceState), "Unhealthy"])
+    colours = entries.locator(".dot").evaluate_all("dots => dots.map(dot => getComputedStyle(dot).backgroundColor)")
+    assert len(set(colours)) == len(colours)
 
 
 def test_an_ingester_keeps_its_shade_while_others_come_and_go(open_page: OpenPage) -> None:
