@@ -5,15 +5,20 @@ The lines contain names from profiles, which the caller must escape.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from ingest.text.units import counted, quantity, share, shown_ns
 from ingest.time_units import NS_PER_MS
 
+#: The title of the row of the work outside calls, and the value of ``show`` with which a service's page has its lines.
+OUTSIDE_CALLS: Final = "[outside calls]"
+SHOW_OUTSIDE: Final = "outside"
+
 _Document = Mapping[str, Any]
 #: The fields that mark a time as uncertain, with that time. Older servers do not send them.
 _MARKS = {"has_few_samples": "mean_ns", "baseline_has_few_samples": "baseline_ns"}
+_SHARE_MARKS = {"has_few_samples": "share", "baseline_has_few_samples": "baseline_share"}
 _UNKNOWN: Final = "\N{EN DASH}"
 #: A line's caller, callee, statement or destination is listed if it has this fraction of the endpoint's duration.
 _MIN_CALLEE_FRACTION: Final = 0.05
@@ -59,23 +64,27 @@ def endpoint_lines(document: _Document) -> Iterator[str]:
         yield f"{endpoint['title']}{kind}: {_figures(endpoint['calls'], endpoint['baseline_calls'])}"
     if not document["endpoints"]:
         yield "No calls were counted."
+    if outside := document.get("outside_calls"):  # a server before version 0.14 has none
+        yield _outside_figures(outside)
 
 
 def line_table_lines(document: _Document) -> Iterator[str]:
     """Yield the lines of a response of ``/api/v1/lines``."""
     yield from _heading(document)
+    if outside := document.get("outside_calls"):
+        yield from _outside_lines(outside)
+        return
     yield f"{document['title']}: {_figures(document['calls'], document['baseline_calls'])}"
     if outlier := document["outlier"]:
         means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
         yield f"The {outlier['label']} {outlier['value']} is slower: its calls last {means}."
     has_baseline, min_ns = bool(document["baseline_calls"]), _MIN_CALLEE_FRACTION * document["calls"]["duration_ns"]
     for line in document["lines"]:
-        position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
         parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
         parts += [_operations(line["queries"], "query", "queries")] if line["queries"] else []
         if outgoing := line["outgoing_calls"]:
             parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
-        yield f"  {_compared(line, has_baseline)} {line['function']}{position}{': ' * bool(parts)}{', '.join(parts)}"
+        yield f"  {_compared(line, has_baseline)} {_place(line)}{': ' * bool(parts)}{', '.join(parts)}"
         yield from [f"      | {line['text']}"] if line["text"] else []
         yield from [f"      grew in the upgrade {line['upgrade']}"] if line["upgrade"] else []
         for prefix, neighbors in (("", line["callees"]), ("called from ", line["callers"])):
@@ -86,7 +95,35 @@ def line_table_lines(document: _Document) -> Iterator[str]:
                     or max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns
                 ):
                     yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}{_usage(neighbor)}"
-    if any(line.get(mark) for line in document["lines"] for mark in _MARKS):
+    yield from _few_samples_note(document["lines"])
+
+
+def _outside_lines(outside: _Document) -> Iterator[str]:
+    yield f"{_outside_figures(outside)}. Its lines, by share of that time:"
+    for line in outside["lines"]:
+        now, before = (
+            _UNKNOWN if line[field] is None else "~" * line[mark] + _percent(line[field])
+            for mark, field in _SHARE_MARKS.items()
+        )
+        was = "" if outside["baseline_share"] is None else f" (was {before})"
+        yield f"  {now}{was} {_place(line)}"
+        if line["text"]:
+            yield f"      | {line['text']}"
+    yield from _few_samples_note(outside["lines"])
+
+
+def _outside_figures(outside: _Document) -> str:
+    was = "" if outside["baseline_share"] is None else f" (was {_percent(outside['baseline_share'])})"
+    return f"{OUTSIDE_CALLS}: {_percent(outside['share'])}{was} of the CPU time, {_duration(outside['cpu_ns'])}"
+
+
+def _place(line: _Document) -> str:
+    position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
+    return f"{line['function']}{position}"
+
+
+def _few_samples_note(lines: Sequence[_Document]) -> Iterator[str]:
+    if any(line.get(mark) for line in lines for mark in _MARKS):
         yield "~ marks a figure that rests on fewer than ten samples, and may be far off. A longer time range has more."
 
 

@@ -6,20 +6,39 @@ from typing import Any
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.releases.verdicts import ReleaseVerdict
 from ingest.insights.service_stats.endpoints import baseline_handlers, total_durations
+from ingest.insights.service_stats.outside_calls import OutsideWork
 from ingest.insights.service_stats.stack_costs import CostKind
 from ingest.profiles.calls import Handler
-from ingest.ui.figures import call_figures, shown_share
+from ingest.text.service_lines import OUTSIDE_CALLS, SHOW_OUTSIDE
+from ingest.ui.figures import call_figures, shown_duration, shown_share
 from ingest.ui.line_table import stacked_bar
-from ingest.ui.releases import handler_verdicts, judged_range, release_verdict
+from ingest.ui.releases import handler_verdicts, judged_range, outside_verdict, release_verdict
 from ingest.ui.service_scope import ServiceScope
 
 
-def endpoint_table(scope: ServiceScope, may_compare: bool = False) -> dict[str, Any]:
+def endpoint_table(scope: ServiceScope, outside: OutsideWork | None, may_compare: bool = False) -> dict[str, Any]:
     """Return the context of the table. Unless it ``may_compare`` the releases, it has only stored verdicts."""
-    verdict, handlers = release_verdict(scope, may_compare), scope.service.handlers(scope.release)
+    handlers = scope.service.handlers(scope.release)
+    verdict = release_verdict(scope, may_compare)
     verdicts = handler_verdicts(scope, handlers, verdict) if verdict or may_compare else {}
-    return {"endpoints": _endpoint_rows(scope, verdicts), "judged": judged_range(scope, verdict)}
+    return {
+        "endpoints": _endpoint_rows(scope, verdicts),
+        "outside": outside and _outside_row(scope, outside, verdict),
+        "judged": judged_range(scope, verdict),
+    }
+
+
+def _outside_row(scope: ServiceScope, outside: OutsideWork, verdict: ReleaseVerdict | None) -> dict[str, Any]:
+    return {
+        "title": OUTSIDE_CALLS,
+        "is_hidden": scope.page.hides(OUTSIDE_CALLS),
+        "address": scope.link(show=SHOW_OUTSIDE),
+        "share": shown_share(outside.share),
+        "cpu_time": shown_duration(outside.cpu_ns),
+        "verdict": verdict and outside_verdict(scope, verdict.comparison),
+    }
 
 
 def _endpoint_rows(scope: ServiceScope, verdicts: dict[Handler, dict[str, str]]) -> list[dict[str, Any]]:

@@ -12,7 +12,7 @@ from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, 
 from ingest.insights.findings.findings import difference
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
-from ingest.insights.releases.analysis.comparison import ComparisonVerdict
+from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, verdict_of
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
 from ingest.insights.service_stats.services import with_calls
@@ -137,6 +137,25 @@ def handler_verdicts(
         later = {"brief": "not compared", "text": text, "address": address}
         shown |= dict.fromkeys(shown.keys() - verdict.handlers - verdicts.keys(), later)
     return shown
+
+
+def outside_verdict(scope: ServiceScope, comparison: Comparison) -> dict[str, str] | None:
+    """Return the verdict on the work outside calls, or None unless it was judged apart from the calls."""
+    if comparison.handlers is None:
+        return None
+    changes = [finding for finding in comparison.findings if finding.is_outside_calls]
+    causes = [finding for finding in changes if finding.is_cause]
+    if causes:
+        verdict = verdict_of(*(any(sign * cause.code_points > 0 for cause in causes) for sign in (1, -1)))
+    elif changes and comparison.verdict is not ComparisonVerdict.EQUAL:
+        verdict = ComparisonVerdict.CHANGED if any(change.code_points for change in changes) else ComparisonVerdict.LOAD
+    elif further_causes(comparison):  # it is not known where these functions run
+        return None
+    else:
+        verdict = ComparisonVerdict.EQUAL
+    trend = _VERDICTS[verdict] if verdict in (ComparisonVerdict.SLOWER, ComparisonVerdict.FASTER) else ""
+    text = ", ".join(cause.function for cause in causes)
+    return {"brief": _VERDICTS[verdict], "trend": trend, "text": text, "address": scope.link(tab="releases")}
 
 
 def _change(scope: ServiceScope, one: HandlerChange, verdict: ReleaseVerdict | None) -> dict[str, str]:

@@ -15,12 +15,19 @@ from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.activity import read_activity
 from ingest.insights.service_stats.line_queries import read_heap, read_queries, read_shares
+from ingest.insights.service_stats.outside_calls import (
+    OutsideWork,
+    read_baseline_work,
+    read_line_shares,
+    read_outside_work,
+)
 from ingest.insights.service_stats.services import with_calls
 from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
 from ingest.profiles.process_state import RUNS
 from ingest.text.profiler_cost import NOT_INCLUDED, describe_cost
+from ingest.text.service_lines import SHOW_OUTSIDE
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import cost_table
@@ -42,6 +49,8 @@ from ingest.ui.statuses import status_charts
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
 _WARM_UP: Final = 0.2
+#: From this share of the CPU time on, the overview shows the lines of the work outside calls without a click.
+_MAIN_WORK_SHARE: Final = 0.5
 #: The measure that the alert form proposes, by tab.
 _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
 #: The other tabs ignore the baseline, so they do not offer one.
@@ -96,7 +105,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     reader, kind = scope.page.reader, scope.service.main_type
     stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
-        return endpoint_table(scope, may_compare=True)
+        return endpoint_table(scope, read_outside_work(scope), may_compare=True)
     charts, (running, workers) = reader.querier.both(
         lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
@@ -119,7 +128,9 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     }
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
-        return context | endpoint_table(scope)
+        outside = read_outside_work(scope)
+        context["figure_columns"] = 4 + 3 * context["has_histogram"] + context["has_queue"] + context["has_outgoing"]
+        return context | endpoint_table(scope, outside) | _outside_lines(scope, outside)
     table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline_label))
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return context | {
@@ -127,6 +138,21 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
         "costs": None if is_script else cost_table(scope),
         "table": table.of(read_shares(reader, scope.now, kind), before),
     }
+
+
+def _outside_lines(scope: ServiceScope, outside: OutsideWork | None) -> dict[str, Any]:
+    """List the lines of the work outside calls if the user asks for them, or if that is the service's main work."""
+    if outside is None:
+        return {}
+    kinds = scope.service.kinds()
+    is_only_probed = all(
+        kinds.get(handler) is CallKind.HEALTH_CHECK for handler in scope.service.handlers(scope.release)
+    )
+    if not (is_only_probed or outside.share >= _MAIN_WORK_SHARE or scope.page.given.get("show") == SHOW_OUTSIDE):
+        return {}
+    titles = scope.subject or "Share", scope.baseline_label
+    table = LineTable(scope, outside.selection, scope.service.main_type, shown_share, titles)
+    return {"table": table.of(read_line_shares(scope, outside), read_line_shares(scope, read_baseline_work(scope)))}
 
 
 def _profiler_cost(scope: ServiceScope) -> str:

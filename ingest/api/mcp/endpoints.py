@@ -17,7 +17,14 @@ from ingest.insights.service_stats.scope import ComparedService
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.text.service_lines import endpoint_lines, finding_lines, history_lines, line_table_lines
+from ingest.text.service_lines import (
+    OUTSIDE_CALLS,
+    SHOW_OUTSIDE,
+    endpoint_lines,
+    finding_lines,
+    history_lines,
+    line_table_lines,
+)
 from ingest.wiring.calls import get_page_reader
 
 _LINE_CHARS: Final = 600
@@ -75,6 +82,9 @@ def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
     if args.run:
         document = run_document(compared, args.run, args.base)
         link = _link(caller, "service", compared, tab="runs", run=args.run, base_run=args.base)
+    elif args.endpoint == OUTSIDE_CALLS:
+        document = lines_document(compared, args.endpoint)
+        link = _link(caller, "service", compared, show=SHOW_OUTSIDE)
     else:
         document = lines_document(compared, args.endpoint)
         link = _link(caller, "endpoint", compared, **document["labels"])

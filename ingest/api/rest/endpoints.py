@@ -23,6 +23,7 @@ from ingest.insights.service_stats.documents import (
 )
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.querier.types import Selection
+from ingest.text.service_lines import OUTSIDE_CALLS
 from ingest.wiring.calls import get_page_reader
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
@@ -44,7 +45,9 @@ class LinesQuery(EndpointsQuery):
     """An endpoint of a service."""
 
     endpoint = serializers.CharField(
-        default="", allow_blank=True, help_text="Its title or name. Default: the one with the largest total duration."
+        default="",
+        allow_blank=True,
+        help_text=f"Its title or name, or `{OUTSIDE_CALLS}`. Default: the one with the largest total duration.",
     )
     run = serializers.CharField(
         default="",
@@ -100,10 +103,19 @@ class ComparedServiceResponse(shapes.QueryResponse):
     stalls = StallsResponse(allow_null=True)
 
 
+class OutsideCallsResponse(serializers.Serializer):
+    """The work that belongs to no route or task."""
+
+    cpu_ns = serializers.IntegerField()
+    share = serializers.FloatField(help_text="Of the service's CPU time.")
+    baseline_share = serializers.FloatField(allow_null=True)
+
+
 class EndpointsResponse(ComparedServiceResponse):
     """The routes and tasks of a service."""
 
     endpoints = ListedEndpointResponse(many=True, help_text="By total duration; streams and health checks last.")
+    outside_calls = OutsideCallsResponse(allow_null=True)
 
 
 class NamedTimeResponse(serializers.Serializer):
@@ -126,17 +138,35 @@ class LineCalleeResponse(ComparedTimeResponse):
     failure_rate = serializers.FloatField(allow_null=True, help_text="Of the calls to a destination.")
 
 
-class EndpointLineResponse(serializers.Serializer):
-    """A line of application code, or a remainder such as `Not sampled`. A time is null without samples."""
+class SampledLineResponse(serializers.Serializer):
+    """A line of application code, or a remainder such as `Not sampled`."""
 
     function = serializers.CharField()
     file = serializers.CharField(allow_blank=True)
     line = serializers.IntegerField()
     text = serializers.CharField(allow_blank=True)
+    has_few_samples = serializers.BooleanField(help_text="Its figure rests on fewer than ten samples.")
+    baseline_has_few_samples = serializers.BooleanField(help_text="The same for that of the baseline.")
+
+
+class OutsideLineResponse(SampledLineResponse):
+    """A line's share of the CPU time outside calls. A share is null without samples."""
+
+    share = serializers.FloatField(allow_null=True)
+    baseline_share = serializers.FloatField(allow_null=True)
+
+
+class OutsideLinesResponse(OutsideCallsResponse):
+    """The work that belongs to no route or task, by line."""
+
+    lines = OutsideLineResponse(many=True)
+
+
+class EndpointLineResponse(SampledLineResponse):
+    """A line's time per call. A time is null without samples."""
+
     mean_ns = serializers.FloatField(allow_null=True)
     baseline_ns = serializers.FloatField(allow_null=True)
-    has_few_samples = serializers.BooleanField(help_text="`mean_ns` rests on fewer than ten samples.")
-    baseline_has_few_samples = serializers.BooleanField(help_text="The same for `baseline_ns`.")
     queries = serializers.FloatField()
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
@@ -159,6 +189,9 @@ class LinesResponse(ComparedServiceResponse, ComparedEndpointResponse):
 
     outlier = OutlierResponse(allow_null=True)
     lines = EndpointLineResponse(many=True)
+    outside_calls = OutsideLinesResponse(
+        required=False, help_text=f"Only for the endpoint `{OUTSIDE_CALLS}`, which has no `calls` and no `lines`."
+    )
 
 
 class _ServiceView(ApiView):

@@ -31,6 +31,12 @@ from ingest.insights.service_stats.line_table import (
     line_rows,
     time_parts,
 )
+from ingest.insights.service_stats.outside_calls import (
+    OutsideWork,
+    read_baseline_work,
+    read_line_shares,
+    read_outside_work,
+)
 from ingest.insights.service_stats.reader import PageReader, narrowed
 from ingest.insights.service_stats.scope import ComparedService, read_compared
 from ingest.insights.service_stats.services import with_calls
@@ -40,6 +46,7 @@ from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
+from ingest.text.service_lines import OUTSIDE_CALLS
 
 Document = dict[str, Any]
 
@@ -71,6 +78,8 @@ def endpoints_document(compared: ComparedService) -> Document:
         for handler in total_durations(service, compared.release)
     ]
     document = {**_sides(compared, not now.keys().isdisjoint(before)), "endpoints": endpoints}
+    outside = read_outside_work(compared)
+    document["outside_calls"] = outside and _outside(outside, read_baseline_work(compared))
     if before and not now:
         document["baseline_warning"] = (
             f"Nothing is compared: {compared.release or service.name} has no calls in this range, "
@@ -82,8 +91,10 @@ def endpoints_document(compared: ComparedService) -> Document:
 def lines_document(compared: ComparedService, title: str) -> Document:
     """Split the mean duration of an endpoint by line. Without a title, the one with the largest total is chosen.
 
-    Raises QueryRejectedError unless exactly one route or task has this title or name.
+    Raises QueryRejectedError unless exactly one route or task has this title or name, or it is ``OUTSIDE_CALLS``.
     """
+    if title == OUTSIDE_CALLS:
+        return _outside_lines_document(compared)
     service, handler = compared.service, _chosen(compared, title)
     sel, summary = narrowed(compared.now, *handler.exact_matchers), service.handlers(compared.release)[handler]
     in_range = service.handlers(compared.baseline_release).get(handler, CallSummary())
@@ -98,6 +109,44 @@ def lines_document(compared: ComparedService, title: str) -> Document:
         "baseline_calls": _calls(earlier) if before else None,
         "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
         "lines": [_line(row, rows, upgrades) for row in rows],
+    }
+
+
+def _outside_lines_document(compared: ComparedService) -> Document:
+    """Split the CPU time outside calls by line. There is no time per call, so ``lines`` is empty."""
+    if (work := read_outside_work(compared)) is None:
+        raise _rejected(f"The service {compared.service.name} has no CPU time outside calls in this time range.")
+    earlier = read_baseline_work(compared)
+    now, old = read_line_shares(compared, work), read_line_shares(compared, earlier)
+    lines = [_line_share(row) for row in line_rows(now, old, has_own_code((*now, *old)))]
+    return {
+        **_sides(compared, earlier is not None),
+        "title": OUTSIDE_CALLS,
+        "labels": {},
+        "calls": _calls(CallSummary()),
+        "baseline_calls": None,
+        "outlier": None,
+        "lines": [],
+        "outside_calls": _outside(work, earlier) | {"lines": lines},
+    }
+
+
+def _outside(work: OutsideWork, earlier: OutsideWork | None) -> Document:
+    return {"cpu_ns": work.cpu_ns, "share": work.share, "baseline_share": earlier.share if earlier else None}
+
+
+def _line_share(row: LineRow) -> Document:
+    share, baseline_share = (side.total if side.costs else None for side in row)
+    return {**_sampled_line(row), "share": share, "baseline_share": baseline_share}
+
+
+def _sampled_line(row: LineRow) -> Document:
+    site = row.shown.site
+    return {
+        **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
+        "text": row.shown.text,
+        "has_few_samples": row.now.has_few_samples,
+        "baseline_has_few_samples": row.before.has_few_samples,
     }
 
 
@@ -139,7 +188,8 @@ def _chosen(compared: ComparedService, title: str) -> Handler:
         if summaries[handler].total(Measure.DURATION)
     ]
     if not timed:
-        raise _rejected(f"The service {compared.service.name} has no timed calls in this time range.")
+        problem = f"The service {compared.service.name} has no timed calls in this time range."
+        raise _rejected(f"{problem} For its other work, choose the endpoint {OUTSIDE_CALLS}.")
     matches = [handler for handler in timed if title in ("", handler.title)][:1]
     matches = matches or [handler for handler in timed if handler.name == title]
     if len(matches) != 1:
@@ -188,11 +238,8 @@ def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) ->
     leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
     leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
     return {
-        **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
-        "text": row.shown.text,
+        **_sampled_line(row),
         **_times(row),
-        "has_few_samples": row.now.has_few_samples,
-        "baseline_has_few_samples": row.before.has_few_samples,
         "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
         "queries": row.now.part(CostKind.QUERIES),
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,

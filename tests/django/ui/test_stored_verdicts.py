@@ -14,6 +14,7 @@ from ingest.models import VerdictRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.text.service_lines import OUTSIDE_CALLS
 from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
@@ -72,7 +73,9 @@ def test_a_verdict_says_nothing_of_later_routes_and_is_renewed_as_the_release_ag
     page(shop, verdicts=1)
     shop.advance_to(START_MS + 32 * MINUTE_MS)
     push(shop, Traffic(START_MS).run((1800, 1900), [Route("/new", 1, 5)], version="1.5").profiles)
-    assert [page(shop).count(brief) for brief in ("not compared", "no significant change")] == [1, 1]
+    routes, _, outside = page(shop).partition(OUTSIDE_CALLS)
+    assert [routes.count(brief) for brief in ("not compared", "no significant change")] == [1, 1]
+    assert "no significant change" in outside
     shop.advance_to(START_MS + 70 * MINUTE_MS)
     assert "compare…" in page(shop)
 

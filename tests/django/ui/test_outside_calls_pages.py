@@ -1,0 +1,79 @@
+"""All of a service's CPU time is on its page and in the API, whether or not the service also answers calls."""
+
+from __future__ import annotations
+
+import json
+import re
+from html import unescape
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from ingest.text.service_lines import OUTSIDE_CALLS, endpoint_lines, line_table_lines
+from tests.django.test_call_storage import START_MS, push
+from tests.support.comparing.consumers import consume, generated_releases, probe
+from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.traffic import Traffic
+from tests.support.model.in_process import in_process
+from tests.support.site.page_text import line_rows, text_of
+
+pytestmark = pytest.mark.django_db
+
+SECONDS = 60
+TIMES = {"from": START_MS, "until": START_MS + 1000 * SECONDS}
+
+
+def outside_row(page: str) -> str:
+    return page[page.index('<tr id="outside-calls"') :].partition("</tr>")[0]
+
+
+@pytest.mark.generated
+@pytest.mark.parametrize("seed", range(10))
+def test_a_probe_hides_no_line(tmp_path: Path, seed: int) -> None:
+    rng, traffic = Random(seed), Traffic(START_MS)
+    releases, view, task = generated_releases(rng), probe(rng), rng.choice(["", "Task-1"])
+    for service in ("alone", "probed"):
+        traffic.rng = Random(seed)
+        for version, cores, start_s in zip("12", releases, (0, SECONDS // 2), strict=True):
+            consume(traffic, (start_s, start_s + SECONDS // 2), cores, task, service_name=service, version=version)
+    serve(traffic, (SECONDS // 2, SECONDS), [view], replay=True, service_name="probed", version="2")
+
+    with in_process(tmp_path, TIMES["until"]) as deployment:
+        push(deployment, traffic.profiles)
+        alone, probed = (
+            deployment.get("/service", {**TIMES, "service": name}).decode() for name in ("alone", "probed")
+        )
+
+    assert view.name in probed
+    assert line_rows(probed) == line_rows(alone) != []
+
+
+def test_a_small_share_is_a_row_that_leads_to_its_lines(tmp_path: Path) -> None:
+    traffic = Traffic(START_MS)
+    consume(traffic, (0, SECONDS), {"main;<i>refresh": 0.03, "main;flush": 0.01})
+    serve(traffic, (0, SECONDS), [View("GET /cart", 18, (Work("cart", 10, 20),))], replay=True)
+
+    with in_process(tmp_path, TIMES["until"]) as deployment:
+        push(deployment, traffic.profiles)
+
+        def get(path: str, **parameters: str) -> str:
+            return deployment.get(path, {**TIMES, "service": "shop", **parameters}).decode()
+
+        page, opened = get("/service"), get("/service", show="outside")
+        endpoints, lines = (
+            json.loads(get("/api/v1/endpoints")),
+            json.loads(get("/api/v1/lines", endpoint=OUTSIDE_CALLS)),
+        )
+
+    outside = endpoints["outside_calls"]
+    assert outside["cpu_ns"] == pytest.approx(0.04e9 * SECONDS, rel=0.03)
+    assert outside["share"] == pytest.approx(0.04 / (0.04 + 0.36), rel=0.05)
+    assert f"{100 * outside['share']:.1f} % of the CPU time" in text_of(outside_row(page))
+    assert "show=outside" in unescape(outside_row(page))
+    assert 'id="breakdown"' not in page
+    assert [row.split()[0] for row in line_rows(opened)] == ["<i>refresh", "flush"]
+    assert "<i>refresh" not in opened
+    assert [line["share"] for line in lines["outside_calls"]["lines"]] == pytest.approx([0.75, 0.25], abs=0.02)
+    assert re.fullmatch(r"\[outside calls\]: [\d.]+ ?% of the CPU time, 2\.\d+ s", list(endpoint_lines(endpoints))[-1])
+    assert re.search(r"7\d[.\d]* ?% <i>refresh \(consumer.py:\d+\)", list(line_table_lines(lines))[2])
