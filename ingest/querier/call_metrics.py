@@ -68,9 +68,9 @@ class CallMetrics:
         self.step_ms = step_ms = next((step for longest, step in _STEPS_MS if range_ms <= longest), MS_PER_HOUR)
         self._querier = querier
         self._window = max(1, WINDOW_MS // step_ms)  #: in steps
-        self._quantile_matchers = [one for one in sel.matchers if one.name == _QUANTILE]
-        matchers = tuple(one for one in sel.matchers if one.name != _QUANTILE)
-        self._group_by = sorted({*SERIES_LABELS, *(one.name for one in matchers)})
+        self._quantile_matchers = [matcher for matcher in sel.matchers if matcher.name == _QUANTILE]
+        matchers = tuple(matcher for matcher in sel.matchers if matcher.name != _QUANTILE)
+        self._group_by = sorted({*SERIES_LABELS, *(matcher.name for matcher in matchers)})
         earliest_ms = querier.bounds(replace(sel, start_ms=max(1, sel.start_ms - self._window * step_ms)))[0]
         first, last = earliest_ms // step_ms + 1, sel.end_ms // step_ms
         self._steps = last - first
@@ -138,7 +138,7 @@ class CallMetrics:
         return range(max(step, self._window - 1), min(step + self._window, self._steps))
 
     def _is_selected(self, quantile: str) -> bool:
-        return all(one.matches(quantile) for one in self._quantile_matchers)
+        return all(matcher.matches(quantile) for matcher in self._quantile_matchers)
 
     def _totals(self, kind: ProfileType, scope: tuple[Matcher, ...] = (), by_leaf: bool = False) -> Totals:
         selection = replace(self._selection, matchers=(*self._selection.matchers, *scope), profile_type=kind)

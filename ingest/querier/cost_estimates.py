@@ -45,12 +45,12 @@ def estimated_costs(read: Callable[[Selection, CostFilter], Costs], sel: Selecti
     unscaled = _table([(service, UNKNOWN, NOT_SAMPLED, "", *[unseen[service]] * 3) for service in times], choice)
     if choice.view is CostView.FUNCTIONS:  # this list has no services, so they share one factor, as in a flame graph
         factors = {"": SampledTime(*map(sum, zip(*times.values(), strict=True))).factor}
-        stored = [read(leaving_out(one, totals.keys() - times.keys()), choice) for one in (sel, of_surplus)]
+        stored = [read(leaving_out(part, totals.keys() - times.keys()), choice) for part in (sel, of_surplus)]
         others = read(leaving_out(sel, times), choice)
     else:
         factors = {service: time.factor for service, time in times.items()}
         is_estimated = _compute.field("service").isin(list(times))
-        stored = [read(one, choice).filter(is_estimated) for one in (sel, of_surplus)]
+        stored = [read(part, choice).filter(is_estimated) for part in (sel, of_surplus)]
         others = read(sel, choice).filter(~is_estimated)
     weights = added([*stored, _scaled(markers, -1), _scaled(unscaled, -1)])
     estimates = _scaled(weights, np.array([factors[service] for service in weights["service"].to_pylist()]))

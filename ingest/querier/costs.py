@@ -88,7 +88,7 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
     # Profile types are listed from raw profiles. If retention has deleted all raw profiles, the roll-ups still have the
     # costs.
-    cpu_types = [one for one in types.value if one.is_cpu_time] or [CPU_TIME]
+    cpu_types = [cpu_type for cpu_type in types.value if cpu_type.is_cpu_time] or [CPU_TIME]
     may_be_sampled = not types.value or not {CALLS, CPU_SURPLUS}.isdisjoint(types.value)
     reads: dict[tuple[Selection, CostFilter], QueryResult[tuple[CostsReply, ...]]] = {}
 
@@ -102,20 +102,25 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
             return estimated_costs(stored, of_type, view)
         return stored(of_type, view)
 
-    by_type, libraries = {one: replace(sel, profile_type=one) for one in cpu_types}, CostFilter(CostView.LIBRARIES)
-    tables = {one: costs(by_type[one], libraries) for one in cpu_types}
-    chosen, times_ns, others = _one_type_a_service(tables)
+    by_type, libraries = (
+        {cpu_type: replace(sel, profile_type=cpu_type) for cpu_type in cpu_types},
+        CostFilter(CostView.LIBRARIES),
+    )
+    tables = {cpu_type: costs(by_type[cpu_type], libraries) for cpu_type in cpu_types}
+    chosen, times_ns, others = _one_type_per_service(tables)
     if choice.view is CostView.LIBRARIES:
-        table = added(_without(table, others[one]) for one, table in tables.items())
+        table = added(_without(table, others[cpu_type]) for cpu_type, table in tables.items())
     else:
-        table = added(costs(leaving_out(by_type[one], others[one]), choice) for one in set(chosen.values()))
+        table = added(
+            costs(leaving_out(by_type[cpu_type], others[cpu_type]), choice) for cpu_type in set(chosen.values())
+        )
     results = reads.values()
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
     from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms, query.least_ms)
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
-    sources = together([types.sources, *(one.sources for one in results)])
-    return QueryResult(report, sources, sum(reads[one, libraries].profiles for one in by_type.values()))
+    sources = together([types.sources, *(result.sources for result in results)])
+    return QueryResult(report, sources, sum(reads[selection, libraries].profiles for selection in by_type.values()))
 
 
 def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
@@ -132,7 +137,7 @@ def monthly(cores: float, core_hour_price: float) -> float:
     return cores * HOURS_OF_MONTH * core_hour_price
 
 
-def _one_type_a_service(
+def _one_type_per_service(
     tables: dict[ProfileType, Costs],
 ) -> tuple[dict[str, ProfileType], list[int], dict[ProfileType, list[str]]]:
     """Choose one CPU profile type per service. If a service has several types, choose the type with most CPU time.
@@ -141,18 +146,18 @@ def _one_type_a_service(
     because another type was chosen for them.
     """
     seen = [
-        (row["self"], row["service"], one)
-        for one, table in tables.items()
+        (row["self"], row["service"], cpu_type)
+        for cpu_type, table in tables.items()
         for row in summed(table, ("service",)).to_pylist()
     ]
     chosen: dict[str, ProfileType] = {}
     times_ns = []
-    others: dict[ProfileType, list[str]] = {one: [] for one in tables}
-    for time_ns, service, one in sorted(seen, key=lambda row: -row[0]):
-        if chosen.setdefault(service, one) == one:
+    others: dict[ProfileType, list[str]] = {cpu_type: [] for cpu_type in tables}
+    for time_ns, service, cpu_type in sorted(seen, key=lambda row: -row[0]):
+        if chosen.setdefault(service, cpu_type) == cpu_type:
             times_ns.append(time_ns)
         else:
-            others[one].append(service)
+            others[cpu_type].append(service)
     return chosen, times_ns, others
 
 
@@ -215,6 +220,6 @@ class _Lister:
 
     def _cost(self, row: dict[str, Any], services: int | None) -> Cost:
         cores = row["self"] / self.range_ns, row["total"] / self.range_ns
-        one = self.types.get(row["service"])
-        type_id = "" if one is None else one.id
+        cpu_type = self.types.get(row["service"])
+        type_id = "" if cpu_type is None else cpu_type.id
         return Cost(row.get("library", ""), row.get("function", ""), *cores, services, row["service"], type_id)

@@ -18,11 +18,11 @@ def histograms_of(calls: Totals, sums: Totals, key_of: Callable[[Labels], K]) ->
     cells: dict[tuple[K, int], dict[int, list[int]]] = defaultdict(lambda: defaultdict(lambda: [0, 0]))
     for column, totals in enumerate((calls, sums)):
         keys, bounds = [key_of(labels) for labels in totals.groups], [bucket_bound_ns(leaf) for leaf in totals.leaves]
-        rows = (one.tolist() for one in (totals.group, totals.step, totals.leaf, totals.total))
+        rows = (column.tolist() for column in (totals.group, totals.step, totals.leaf, totals.total))
         for group, step, leaf, total in zip(*rows, strict=True):
             if (bound := bounds[leaf]) is not None:
                 cells[keys[group], step][bound][column] += total
     return {
-        key: DurationHistogram({bound: DurationBucket(*one) for bound, one in buckets.items() if one[0]})
+        key: DurationHistogram({bound: DurationBucket(*bucket) for bound, bucket in buckets.items() if bucket[0]})
         for key, buckets in cells.items()
     }

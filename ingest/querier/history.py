@@ -199,7 +199,9 @@ class History:
         """Return the history of a function. Raises QueryRejectedError and UnavailableError."""
         self.check_labels([*(matcher.name for matcher in query.matchers), *query.group_by])
         requested = whole_hours(query.start_ms, query.end_ms)
-        services = [one.value for one in query.matchers if one.op == "=" and one.name in _SERVICE_LABELS]
+        services = [
+            matcher.value for matcher in query.matchers if matcher.op == "=" and matcher.name in _SERVICE_LABELS
+        ]
         wanted = RollupQuery(
             query.function,
             query.profile_type.id,
@@ -250,16 +252,16 @@ class History:
         # as missing. In the opposite order, it would be silently omitted.
         missing += [span for tenant in tenants for span in self._missing(tenant, requested)]
         stored = [
-            (tenant, one)
+            (tenant, rollup)
             for tenant in tenants
-            for one in self._catalogue.rollups(tenant, requested.from_ns, requested.until_ns)
+            for rollup in self._catalogue.rollups(tenant, requested.from_ns, requested.until_ns)
         ]
         until = self._monotonic() + self._deadline_seconds
         progress = current()
         progress.begin(len(stored))
         pool = ThreadPoolExecutor(_AT_ONCE, "history")
         try:
-            each = pool.map(lambda one: self._read(one[1], read, until), stored)
+            each = pool.map(lambda entry: self._read(entry[1], read, until), stored)
             for (tenant, rollup), found in zip(stored, each, strict=True):
                 check_wanted()
                 progress.add(1)
@@ -347,7 +349,9 @@ def _without_deleted(
     found = []
     for sums in stored:
         labels = (*_labels_of(sums), (LABEL_PROFILE_TYPE, profile_type.id))
-        if any(one.may_affect(labels, sums.time_ns, sums.time_ns + NS_PER_HOUR - 1) for one in rollup.deletions):
+        if any(
+            deletion.may_affect(labels, sums.time_ns, sums.time_ns + NS_PER_HOUR - 1) for deletion in rollup.deletions
+        ):
             missing.append(_hours_of(sums.time_ns, sums.time_ns))
         else:
             found.append(sums)
@@ -377,16 +381,16 @@ def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
     Roll-ups written by early versions have neither value. Each hour of such a roll-up is treated as fully covered by
     the profiles of a single process.
     """
-    profiles = {(one.service, one.labels, one.time_ns): one.profiles for one in found if one.is_whole}
+    profiles = {(sums.service, sums.labels, sums.time_ns): sums.profiles for sums in found if sums.is_whole}
     return [
-        one
-        if one.present is not None
+        sums
+        if sums.present is not None
         else replace(
-            one,
-            stands_ns=NS_PER_HOUR // max(1, profiles.get((one.service, one.labels, one.time_ns), 1)),
-            present=Coverage.from_pairs([one.time_ns, one.time_ns + NS_PER_HOUR]),
+            sums,
+            stands_ns=NS_PER_HOUR // max(1, profiles.get((sums.service, sums.labels, sums.time_ns), 1)),
+            present=Coverage.from_pairs([sums.time_ns, sums.time_ns + NS_PER_HOUR]),
         )
-        for one in found
+        for sums in found
     ]
 
 
@@ -399,7 +403,7 @@ def _points(steps: dict[int, _Step], covered_ns: Mapping[int, int]) -> list[Hist
     def point(start_ms: int, step: _Step) -> HistoryPoint:
         held = [step.self_value, step.total_value, step.whole]
         if start_ms in covered_ns:
-            held = [round(one / covered_ns[start_ms]) for one in held]
+            held = [round(value / covered_ns[start_ms]) for value in held]
         return HistoryPoint(start_ms, held[0], held[1], held[2], step.profiles)
 
-    return [point(*one) for one in sorted(steps.items(), key=lambda one: one[0])]
+    return [point(*entry) for entry in sorted(steps.items(), key=lambda entry: entry[0])]

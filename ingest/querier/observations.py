@@ -52,8 +52,8 @@ def activity_of(points: Sequence[PointsReply], step_ms: int) -> Activity:
     ``points`` is a timeline of the selection's profiles, grouped by ``PROCESS_LABELS``, with steps of ``step_ms``.
     """
     steps: dict[tuple[tuple[str, str], ...], set[int]] = defaultdict(set)
-    for one in points:
-        steps[tuple(one.labels)].update(i64_column(one.step).tolist())
+    for group in points:
+        steps[tuple(group.labels)].update(i64_column(group.step).tolist())
     filled = len(set[int]().union(*steps.values()))
     return Activity(refined_step_ms(step_ms, filled), step_ms * sum(map(len, steps.values())))
 
@@ -71,9 +71,9 @@ def sums_of(replies: Iterable[ReadReply], weight: float) -> list[FunctionSums]:
     For a gauge, ``weight`` is non-zero and each sum is multiplied by its own weight divided by ``weight``.
     """
     return [
-        FunctionSums(one.names, i64_column(one.cell), i64_column(one.function), _total(one, weight))
+        FunctionSums(sums.names, i64_column(sums.cell), i64_column(sums.function), _total(sums, weight))
         for reply in replies
-        for one in reply.functions
+        for sums in reply.functions
     ]
 
 

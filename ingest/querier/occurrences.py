@@ -97,7 +97,7 @@ def _without_deleted(table: Any, deletions: Sequence[Deletion], missing: list[Sp
         service = LABEL_PRIVATE_SERVICE_NAME, row["service_name"]
         labels = (service, (LABEL_PROFILE_TYPE, row["profile_type"]), *_labels_of(row))
         span = whole_hours(row["first_ns"] // 1_000_000, row["last_ns"] // 1_000_000)
-        is_valid.append(not any(one.may_affect(labels, span.from_ns, span.until_ns - 1) for one in deletions))
+        is_valid.append(not any(deletion.may_affect(labels, span.from_ns, span.until_ns - 1) for deletion in deletions))
         if not is_valid[-1]:
             missing.append(span)
     return table.filter(pa.array(is_valid, pa.bool_()))

@@ -31,12 +31,12 @@ def periods_request(sel: Selection, bounds: tuple[int, int], group_by: tuple[str
 def merge_periods(integrals: Sequence[IntegralReply]) -> dict[Labels, tuple[int, int]]:
     """Return each group's start and exclusive end in milliseconds, unless its last profile has no duration."""
     parts: dict[Labels, list[Coverage]] = defaultdict(list)
-    for one in integrals:
-        parts[tuple(one.labels)].append(Coverage.from_bytes(one.coverage))
+    for integral in integrals:
+        parts[tuple(integral.labels)].append(Coverage.from_bytes(integral.coverage))
     covered = {labels: Coverage.union(several) for labels, several in parts.items()}
     # Sources delay a profile with a duration by 1 ms, see :func:`ingest.query_executor.time_weights.timed_rows`.
     return {
-        labels: (int(one.start_ns[0]) // NS_PER_MS - 1, int(one.end_ns[-1]) // NS_PER_MS - 1)
-        for labels, one in covered.items()
-        if one.length_ns and one.end_ns[-1] - one.start_ns[-1] >= NS_PER_MS
+        labels: (int(coverage.start_ns[0]) // NS_PER_MS - 1, int(coverage.end_ns[-1]) // NS_PER_MS - 1)
+        for labels, coverage in covered.items()
+        if coverage.length_ns and coverage.end_ns[-1] - coverage.start_ns[-1] >= NS_PER_MS
     }

@@ -68,9 +68,9 @@ def merge_gauges(
     """
     groups = _by_group(integrals)
     best = {labels: _merged(replies)[1] for labels, replies in _points_by_group(points).items() if with_exemplars}
-    with_profiles = {step for one in points for step in i64_column(one.step).tolist()}
+    with_profiles = {step for group in points for step in i64_column(group.step).tolist()}
     steps = np.array(sorted({step for line in groups.values() for step in line}), np.int64)
-    coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals)
+    coverage = Coverage.union(Coverage.from_bytes(integral.coverage) for integral in integrals)
     ends_ns = (start_ms + 1 + steps * step_ms) * NS_PER_MS
     lengths_ns = coverage.lengths_ns(ends_ns - step_ms * NS_PER_MS, ends_ns)
     covered_ns = dict(zip(steps.tolist(), lengths_ns.tolist(), strict=True))
@@ -85,7 +85,7 @@ def merge_gauges(
     # Step 0 is left out of the averages, because it ends where the range starts.
     returned = ranked[: limit or None]
     totals = {line.labels: sum(value for step, value in groups[line.labels].items() if step > 0) for line in returned}
-    averages = {one.labels: one for one in _averages(integrals, totals, (start_ms + 1) * NS_PER_MS)}
+    averages = {average.labels: average for average in _averages(integrals, totals, (start_ms + 1) * NS_PER_MS)}
     return tuple(replace(line, average=averages.get(line.labels)) for line in returned)
 
 
@@ -100,7 +100,7 @@ def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: 
 def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ...]:
     """Return the average of each label group over the time that its own profiles cover, largest first."""
     totals = {labels: sum(line.values()) for labels, line in _by_group(integrals).items()}
-    return tuple(sorted(_averages(integrals, totals, 0), key=lambda one: (-one.value, one.labels)))
+    return tuple(sorted(_averages(integrals, totals, 0), key=lambda average: (-average.value, average.labels)))
 
 
 def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], from_ns: int) -> Iterator[GaugeAverage]:
@@ -114,8 +114,8 @@ def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], f
         return int((np.maximum(union.end_ns, from_ns) - np.maximum(union.start_ns, from_ns)).sum())
 
     covered: dict[Labels, list[Coverage]] = defaultdict(list)
-    for one in integrals:
-        covered[tuple(one.labels)].append(Coverage.from_bytes(one.coverage))
+    for integral in integrals:
+        covered[tuple(integral.labels)].append(Coverage.from_bytes(integral.coverage))
     all_ns = length_ns(chain.from_iterable(covered.values()))
     for labels, total in totals.items():
         if own_ns := length_ns(covered[labels]):
@@ -126,9 +126,9 @@ def _averages(integrals: Sequence[IntegralReply], totals: dict[Labels, float], f
 def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, float]]:
     """Sum the integrals by label group and step."""
     groups: dict[Labels, dict[int, float]] = defaultdict(lambda: defaultdict(float))
-    for one in integrals:
-        labels = tuple(one.labels)
-        for step, value in zip(i64_column(one.step).tolist(), f64_column(one.value).tolist(), strict=True):
+    for integral in integrals:
+        labels = tuple(integral.labels)
+        for step, value in zip(i64_column(integral.step).tolist(), f64_column(integral.value).tolist(), strict=True):
             groups[labels][step] += value
     return groups
 
@@ -197,7 +197,7 @@ def _rank(exemplar: ProfileExemplar) -> tuple[int, int, bytes, int]:
 def _exemplars(reply: ExemplarsReply | None) -> Iterator[tuple[int, ProfileExemplar]]:
     if reply is None:
         return
-    labels = [tuple((name, value) for name, value in one) for one in reply.labels]
+    labels = [tuple((name, value) for name, value in pairs) for pairs in reply.labels]
     signed = (i64_column(column).tolist() for column in (reply.step, reply.value, reply.series, reply.time))
     unsigned = (
         u64_column(column).tolist()

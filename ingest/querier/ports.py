@@ -74,13 +74,15 @@ class ReadSet:
 
         ``own_zone`` comes first, and ``rotation`` rotates the other groups. Instances in ``lost`` are left out.
         """
-        unavailable = {*lost, *(one.name for one in self.missing)}
+        unavailable = {*lost, *(source.name for source in self.missing)}
         members: dict[str, list[str]] = {}
-        for instance in sorted({*self.instances, *(one.name for one in self.missing)}):
+        for instance in sorted({*self.instances, *(source.name for source in self.missing)}):
             members.setdefault(self.zones.get(instance, instance), []).append(instance)
         groups = [
             QuorumGroup(
-                name, tuple(one for one in names if one not in unavailable), is_whole=unavailable.isdisjoint(names)
+                name,
+                tuple(member for member in names if member not in unavailable),
+                is_whole=unavailable.isdisjoint(names),
             )
             for name, names in sorted(members.items())
         ]

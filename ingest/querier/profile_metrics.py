@@ -160,33 +160,35 @@ class ProfileMetrics:
             yield from self._calls(names, matchers, start_ms, end_ms)
         if not names - CALL_METRICS.keys():
             return
-        for one in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
-            if not _matches(matchers, TYPE, one.id):
+        for profile_type in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
+            if not _matches(matchers, TYPE, profile_type.id):
                 continue
             if functions:
-                yield from self._functions(one, functions[0], names, matchers, start_ms, end_ms)
+                yield from self._functions(profile_type, functions[0], names, matchers, start_ms, end_ms)
             elif names[0] in (VALUE, _SERVICE_VALUE):  # never both, which would count everything twice
-                yield from self._values(names[0], one, matchers, start_ms, end_ms)
+                yield from self._values(names[0], profile_type, matchers, start_ms, end_ms)
 
     def _calls(
         self, names: Sequence[str], matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
-        stored = _stored(one for one in matchers if one.name != TYPE)
+        stored = _stored(matcher for matcher in matchers if matcher.name != TYPE)
         sel = Selection(self._tenants, stored, None, start_ms, end_ms)
         metrics = CallMetrics(self._querier, sel)
         for labels, points in (metrics.series(names) | self._process_state.series(names, sel, metrics.step_ms)).items():
             times_ms = sorted(points)
-            samples = _samples(np.array(times_ms), np.array([points[one] for one in times_ms], float), metrics.step_ms)
+            samples = _samples(
+                np.array(times_ms), np.array([points[time_ms] for time_ms in times_ms], float), metrics.step_ms
+            )
             yield labels, *_with_stale_markers(*samples, min(metrics.step_ms, _LOOKBACK_MS))
 
     def _values(
-        self, metric: str, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
+        self, metric: str, profile_type: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
         step_ms = next((step for longest, step in _STEPS_MS if end_ms - start_ms <= longest), MS_PER_HOUR)
         first_ms, last_ms = (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
         if first_ms > last_ms:
             return
-        selection = Selection(self._tenants, _stored(matchers), one, first_ms, last_ms, over_duration=True)
+        selection = Selection(self._tenants, _stored(matchers), profile_type, first_ms, last_ms, over_duration=True)
         if metric == VALUE:
             named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
             labels = [name for name in whole(self._querier.label_names(named)) if self._is_retained(name)]
@@ -195,13 +197,16 @@ class ProfileMetrics:
         names = tuple(filter(_is_public, labels))
         lines = whole(self._querier.select_series(selection, step_ms, names, None, average=False))
         for line in lines:
-            values = np.array(line.values) / _units(one, step_ms)
+            values = np.array(line.values) / _units(profile_type, step_ms)
             samples = _samples(np.array(line.timestamps_ms, np.int64), values, step_ms)
-            yield _public(line.labels, one.id, metric), *_with_stale_markers(*samples, min(step_ms, _LOOKBACK_MS))
+            yield (
+                _public(line.labels, profile_type.id, metric),
+                *_with_stale_markers(*samples, min(step_ms, _LOOKBACK_MS)),
+            )
 
     def _functions(
         self,
-        one: ProfileType,
+        profile_type: ProfileType,
         function: str,
         names: Iterable[str],
         matchers: Sequence[Matcher],
@@ -210,7 +215,7 @@ class ProfileMetrics:
     ) -> Iterator[tuple[Labels, I64, F64]]:
         group_by = tuple(sorted(filter(_is_public, self._history.labels)))
         stored = tuple(matcher for matcher in _stored(matchers) if matcher.name not in (FUNCTION, LABEL_PROFILE_TYPE))
-        query = HistoryQuery(self._tenants, function, stored, one, start_ms, end_ms, MS_PER_HOUR, group_by)
+        query = HistoryQuery(self._tenants, function, stored, profile_type, start_ms, end_ms, MS_PER_HOUR, group_by)
         found = self._history.of(query)
         spans = found.missing if end_ms - start_ms <= _RECENT_MS else ()
         lines: dict[Labels, list[tuple[int, list[HistoryPoint]]]] = defaultdict(list)
@@ -220,10 +225,10 @@ class ProfileMetrics:
         for line in recent_lines(self._querier, query, spans):
             lines[line.labels].append((STEP_MS, line.points))
         for labels, parts in lines.items():
-            public = with_label(_public(labels, one.id), FUNCTION, function)
+            public = with_label(_public(labels, profile_type.id), FUNCTION, function)
             for name in names:
                 if name in _OF_FUNCTIONS:
-                    yield with_label(public, METRIC_NAME_LABEL, name), *_of_function(name, one, parts)
+                    yield with_label(public, METRIC_NAME_LABEL, name), *_of_function(name, profile_type, parts)
 
 
 def _since_ms(start_ms: int, end_ms: int) -> int:
@@ -247,15 +252,17 @@ def _lies_in(span: Span, point: HistoryPoint) -> bool:
     return span.from_ms <= point.timestamp_ms < span.until_ms
 
 
-def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequence[HistoryPoint]]]) -> tuple[I64, F64]:
+def _of_function(
+    name: str, profile_type: ProfileType, parts: Iterable[tuple[int, Sequence[HistoryPoint]]]
+) -> tuple[I64, F64]:
     """Return a function metric's samples in time order. Each entry of ``parts`` is a step length and its points."""
     value_at, columns = _OF_FUNCTIONS[name], []
     for step_ms, points in parts:
         ends = np.array([point.timestamp_ms + step_ms for point in points], np.int64)
-        units = _units(one, step_ms)
+        units = _units(profile_type, step_ms)
         values = np.array([value_at(point, units) for point in points], np.float64)
         columns.append(_samples(ends, values, step_ms))
-    times_ms, samples = (np.concatenate(one) for one in zip(*columns, strict=True))
+    times_ms, samples = (np.concatenate(column) for column in zip(*columns, strict=True))
     order = np.argsort(times_ms, kind="stable")
     return _with_stale_markers(times_ms[order], samples[order], _LOOKBACK_MS)
 
@@ -267,17 +274,20 @@ def _metric_names(matchers: Sequence[Matcher]) -> list[str]:
 
 def _functions(matchers: Iterable[Matcher]) -> list[str]:
     """Return the function names in the equality matchers."""
-    return [one.value for one in matchers if (one.name, one.op) == (FUNCTION, "=")]
+    return [matcher.value for matcher in matchers if (matcher.name, matcher.op) == (FUNCTION, "=")]
 
 
 def _matches(matchers: Iterable[Matcher], name: str, value: str) -> bool:
-    return all(one.matches(value) for one in matchers if one.name == name)
+    return all(matcher.matches(value) for matcher in matchers if matcher.name == name)
 
 
 def _stored(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
     """Translate PromQL matchers into matchers on the stored profile labels."""
-    renamed = (Matcher(LABEL_PROFILE_TYPE, one.op, one.value) if one.name == TYPE else one for one in matchers)
-    return tuple(one for one in renamed if one.name != METRIC_NAME_LABEL)
+    renamed = (
+        Matcher(LABEL_PROFILE_TYPE, matcher.op, matcher.value) if matcher.name == TYPE else matcher
+        for matcher in matchers
+    )
+    return tuple(matcher for matcher in renamed if matcher.name != METRIC_NAME_LABEL)
 
 
 def _is_public(name: str) -> bool:
@@ -289,12 +299,12 @@ def _public(labels: Iterable[tuple[str, str]], type_id: str, metric: str = VALUE
     return tuple(sorted({**visible, TYPE: type_id, METRIC_NAME_LABEL: metric}.items()))
 
 
-def _units(one: ProfileType, step_ms: int) -> float:
+def _units(profile_type: ProfileType, step_ms: int) -> float:
     """Return the divisor that converts a step's total into the metric's value.
 
     For CPU time, the division gives CPU seconds per second, that is, cores. For a gauge, the divisor is 1.
     """
-    return 1.0 if one.is_gauge else _UNITS_PER_SECOND.get(one.sample_unit, 1.0) * step_ms / 1000
+    return 1.0 if profile_type.is_gauge else _UNITS_PER_SECOND.get(profile_type.sample_unit, 1.0) * step_ms / 1000
 
 
 def _samples(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:

@@ -15,7 +15,7 @@ class ReadSources:
 
     def __init__(self, read_set: ReadSet) -> None:
         self._read_set = read_set
-        self._lost: dict[str, str] = {one.name: one.reason for one in read_set.missing}
+        self._lost: dict[str, str] = {source.name: source.reason for source in read_set.missing}
         self._queried: set[str] = set()
         self._expected: set[str] = set()
         self._damaged: dict[tuple[str, str], str] = {}

@@ -45,7 +45,9 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
     _check(len(timelines))
     if len(ends_ms) > 1:  # first drop the services that lack the function, which is most of them
         whole_range = ends_ms[0] - STEP_MS, ends_ms[-1]
-        timelines = tuple(one for one in timelines if _sums(querier, query, one.labels, *whole_range).total_value)
+        timelines = tuple(
+            timeline for timeline in timelines if _sums(querier, query, timeline.labels, *whole_range).total_value
+        )
         _check(len(timelines) * len(ends_ms))
     lines = []
     for line in timelines:

@@ -40,25 +40,28 @@ def is_approximate(
     overlaps a range in ``uploads``, a deletion or another roll-up.
     """
     hours = cache(hours_of)
-    for one in (one for one in rollups if one.is_expired):
-        late = [(first, last) for first, last in uploads if first <= one.last_ns and last >= one.first_ns]
-        for labels, start_ns in hours(one.block) if late or one.deletions else ():
+    expired = (rollup for rollup in rollups if rollup.is_expired)
+    for rollup in expired:
+        late = [(first, last) for first, last in uploads if first <= rollup.last_ns and last >= rollup.first_ns]
+        if not (late or rollup.deletions):
+            continue
+        for labels, start_ns in hours(rollup.block):
             last_ns = start_ns + NS_PER_HOUR - 1
             if any(first <= last_ns and last >= start_ns for first, last in late):
                 return True
-            if any(deletion.may_affect(labels, start_ns, last_ns) for deletion in one.deletions):
+            if any(deletion.may_affect(labels, start_ns, last_ns) for deletion in rollup.deletions):
                 return True
     # Blocks that compaction split by service or by retention rule overlap in time, but have different sums.
     return any(
-        not set(hours(one.block)).isdisjoint(hours(other.block))
-        for one, other in _overlapping(rollups)
-        if one.is_expired or other.is_expired
+        not set(hours(rollup.block)).isdisjoint(hours(other.block))
+        for rollup, other in _overlapping(rollups)
+        if rollup.is_expired or other.is_expired
     )
 
 
 def _overlapping(rollups: Sequence[RollupExtent]) -> Iterator[tuple[RollupExtent, RollupExtent]]:
-    open_ones: list[RollupExtent] = []
-    for one in sorted(rollups, key=lambda one: one.first_ns):
-        open_ones = [earlier for earlier in open_ones if earlier.last_ns >= one.first_ns]
-        yield from ((earlier, one) for earlier in open_ones)
-        open_ones.append(one)
+    unfinished: list[RollupExtent] = []
+    for rollup in sorted(rollups, key=lambda rollup: rollup.first_ns):
+        unfinished = [earlier for earlier in unfinished if earlier.last_ns >= rollup.first_ns]
+        yield from ((earlier, rollup) for earlier in unfinished)
+        unfinished.append(rollup)

@@ -39,8 +39,8 @@ def block_totals(
     steps = _steps_of_hours(request, *times_ns)
     if steps is None:
         return None
-    known = tuple((one.name, one.value) for one in matchers if one.op == "=")
-    if any(one.may_affect(known, *times_ns) for one in request.deleted):
+    known = tuple((matcher.name, matcher.value) for matcher in matchers if matcher.op == "=")
+    if any(deletion.may_affect(known, *times_ns) for deletion in request.deleted):
         return None
     inputs = key, request.matchers, request.labels, request.by_leaf, steps.tolist()
     cache_key = hashlib.blake2b(repr(inputs).encode(), digest_size=16).digest()

@@ -62,8 +62,8 @@ def weekly_costs(
     ``matchers`` must select one profile type. The only other label that they may use is the service name.
     """
     weeks: dict[int, list[CostsFile]] = defaultdict(list)
-    for one in files:
-        weeks[one.first_ns // NS_PER_WEEK].append(one)
+    for file in files:
+        weeks[file.first_ns // NS_PER_WEEK].append(file)
     for week in weeks.values():
         cache_key = hashlib.blake2b(repr((week, matchers, choice)).encode(), digest_size=16).digest()
         cached = cache.get(cache_key)
@@ -83,33 +83,33 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
     def is_wanted(service: str) -> bool:
         return all(matcher.matches(service) for matcher in of_services)
 
-    def read(one: CostsFile) -> StoredCosts | str:
+    def read(file: CostsFile) -> StoredCosts | str:
         try:
-            stored = read_costs(open_object(bucket, one.key, bucket.size(one.key)), type_id, is_wanted, choice)
+            stored = read_costs(open_object(bucket, file.key, bucket.size(file.key)), type_id, is_wanted, choice)
         except ObjectNotFoundError:
             return "has no costs"
         except (ArrowException, OSError, ValueError, StorageError) as error:
-            if isinstance(error, StorageError) and one.rows is None:
+            if isinstance(error, StorageError) and file.rows is None:
                 raise UnavailableError(f"The bucket cannot be read: {error}") from error
-            log.warning("rollup_left_out", key=one.key, problem=str(error))
+            log.warning("rollup_left_out", key=file.key, problem=str(error))
             found.is_final = False
             return str(error)
-        if stored.profiles and stored.first_ns is None and of_services and one.rows is not None:
+        if stored.profiles and stored.first_ns is None and of_services and file.rows is not None:
             return "does not record when the service's profiles begin"  # fall back to the block
         return (
             stored
-            if one.rows in (None, stored.profiles)
-            else f"covers {stored.profiles} rows, but the query needs {one.rows}"
+            if file.rows in (None, stored.profiles)
+            else f"covers {stored.profiles} rows, but the query needs {file.rows}"
         )
 
     def tables(pool: ThreadPoolExecutor) -> Iterator[Costs]:
-        for one, stored in zip(files, pool.map(read, files), strict=True):
+        for file, stored in zip(files, pool.map(read, files), strict=True):
             if isinstance(stored, str):
-                found.left_out[one.block] = stored
+                found.left_out[file.block] = stored
                 continue
-            found.blocks.append(one.block)
+            found.blocks.append(file.block)
             if stored.profiles:
-                counted.append((stored.profiles, stored.first_ns or one.first_ns))
+                counted.append((stored.profiles, stored.first_ns or file.first_ns))
                 yield stored.table
 
     with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:

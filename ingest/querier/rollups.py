@@ -177,7 +177,9 @@ class RollupQuerier:
         is_long = request.end_ns - request.start_ns > SHORT_NS
         stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
         wanted = [
-            one for one in stored if (is_long and one.block in rows) or not (one.has_block or one.block in blocks)
+            rollup
+            for rollup in stored
+            if (is_long and rollup.block in rows) or not (rollup.has_block or rollup.block in blocks)
         ]
         found.is_approximate = self._is_approximate(request, stored, blocks, digests)
         if wanted:
@@ -194,15 +196,17 @@ class RollupQuerier:
 
     def totals(self, request: ReadRequest, blocks: Collection[str]) -> dict[str, BlockTotalsResult]:
         """Run a request for totals on the roll-ups of ``blocks``. Blocks without a usable roll-up are omitted."""
+        if not blocks:
+            return {}
 
-        def read(one: StoredFlameGraphs) -> BlockTotalsResult | None:
-            return block_totals(self._bucket, self._cache, one.calls_key, one.times_ns, request)
+        def read(rollup: StoredFlameGraphs) -> BlockTotalsResult | None:
+            return block_totals(self._bucket, self._cache, rollup.calls_key, rollup.times_ns, request)
 
-        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns) if blocks else ()
-        wanted = [one for one in stored if one.block in blocks]
+        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        wanted = [rollup for rollup in stored if rollup.block in blocks]
         # Threads hide network latency, but contend for the GIL.
         with ThreadPoolExecutor(1 if isinstance(self._bucket, LocalBucket) else _AT_ONCE, "rollups") as pool:
-            return {one.block: found for one, found in zip(wanted, pool.map(read, wanted), strict=True) if found}
+            return {rollup.block: found for rollup, found in zip(wanted, pool.map(read, wanted), strict=True) if found}
 
     def _costs(
         self,
@@ -222,21 +226,23 @@ class RollupQuerier:
         stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
         found.is_approximate = self._is_approximate(request, stored, blocks, digests)
         files, left_out = [], {}
-        for one in stored:
-            if one.block not in rows and (one.has_block or one.block in blocks):
+        for rollup in stored:
+            if rollup.block not in rows and (rollup.has_block or rollup.block in blocks):
                 continue
-            if not request.start_ns <= one.times_ns[0] <= one.times_ns[1] < request.end_ns:
-                left_out[one.block] = "has only one total for a period that extends beyond the query range"
-            elif one.block not in rows and one.deletions:
-                left_out[one.block] = "includes costs of profiles that have since been deleted"
+            if not request.start_ns <= rollup.times_ns[0] <= rollup.times_ns[1] < request.end_ns:
+                left_out[rollup.block] = "has only one total for a period that extends beyond the query range"
+            elif rollup.block not in rows and rollup.deletions:
+                left_out[rollup.block] = "includes costs of profiles that have since been deleted"
             else:
-                files.append(CostsFile(one.block, one.costs_key, one.times_ns[0], rows.get(one.block)))
+                files.append(CostsFile(rollup.block, rollup.costs_key, rollup.times_ns[0], rows.get(rollup.block)))
         for week in weekly_costs(self._bucket, self._cache, files, matchers, choice):
             found.blocks.update(week.blocks)
             left_out |= week.left_out
             if week.costs is not None:
                 found.replies += (ReadReply(week.costs.rows, costs=[week.costs]),)
-        found.missing = [MissingSource(f"{ROLLUPS}/{one}", why) for one, why in left_out.items() if one not in rows]
+        found.missing = [
+            MissingSource(f"{ROLLUPS}/{block}", why) for block, why in left_out.items() if block not in rows
+        ]
         return found
 
     def _is_approximate(
@@ -247,26 +253,28 @@ class RollupQuerier:
         digests: Sequence[PartDigest],
     ) -> bool:
         """See :mod:`ingest.querier.rollup_accuracy`."""
-        expired = {one.block for one in stored if not (one.has_block or one.block in blocks)}
+        expired = {rollup.block for rollup in stored if not (rollup.has_block or rollup.block in blocks)}
         if not expired:
             return False
-        extents = [RollupExtent(one.block, *one.times_ns, one.block in expired, one.deletions) for one in stored]
-        uploads = [
-            (int(one.min_time_ns.min()), int(one.max_time_ns.max()))
-            for one in digests
-            if one.owner != COMPACTED and len(one.fingerprint)
+        extents = [
+            RollupExtent(rollup.block, *rollup.times_ns, rollup.block in expired, rollup.deletions) for rollup in stored
         ]
-        by_block = {one.block: one for one in stored}
+        uploads = [
+            (int(digest.min_time_ns.min()), int(digest.max_time_ns.max()))
+            for digest in digests
+            if digest.owner != COMPACTED and len(digest.fingerprint)
+        ]
+        by_block = {rollup.block: rollup for rollup in stored}
         return is_approximate(extents, uploads, lambda block: self._matching_hours(by_block[block], request))
 
-    def _matching_hours(self, one: StoredFlameGraphs, request: ReadRequest) -> list[HourKey]:
+    def _matching_hours(self, rollup: StoredFlameGraphs, request: ReadRequest) -> list[HourKey]:
         """Return the hourly sums in a roll-up file that match the request. The result is empty if the file cannot be
         read.
         """
         matchers = matchers_from_json(request.matchers)
         profile_type = _profile_types(request, matchers)[0]
         try:
-            file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
+            file = FlameGraphFile(open_object(self._bucket, rollup.key, rollup.size_bytes))
             hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(NS_PER_HOUR, profile_type, None)]
         except (ArrowException, OSError, ValueError, StorageError):  # reported when the sums are read
             return []
@@ -291,17 +299,17 @@ class RollupQuerier:
         """
         request = query.request
 
-        def read(one: StoredFlameGraphs) -> _Sums | str:
-            if one.block not in rows:
-                return self._read(one, query, (request.start_ns, request.end_ns), None)
-            name = f"{one.key} {rows[one.block]} {request.weighting is None} {request.matchers}".encode()
+        def read(rollup: StoredFlameGraphs) -> _Sums | str:
+            if rollup.block not in rows:
+                return self._read(rollup, query, (request.start_ns, request.end_ns), None)
+            name = f"{rollup.key} {rows[rollup.block]} {request.weighting is None} {request.matchers}".encode()
             cached = self._cache.get(name)
             if cached is not None:
                 reply = decode_reply(cached)
                 return _Sums(
                     reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage, reply.sampled
                 )
-            sums = self._read(one, query, _EVER, rows[one.block])
+            sums = self._read(rollup, query, _EVER, rows[rollup.block])
             if not isinstance(sums, str):
                 tree = encode_stack_profile(sums.tree)
                 reply = ReadReply(
@@ -311,28 +319,28 @@ class RollupQuerier:
             return sums
 
         with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:
-            for one, sums in zip(wanted, pool.map(read, wanted), strict=True):
+            for rollup, sums in zip(wanted, pool.map(read, wanted), strict=True):
                 if not isinstance(sums, str):
                     found.rows += sums.rows
                     found.sampled += sums.sampled
                     if len(found.sampled) > _MAX_UNMERGED_TREES:
                         found.sampled = [joined(found.sampled)]
-                    found.blocks.add(one.block)
-                    found.has_hours |= one.block not in rows and sums.rows > 0
+                    found.blocks.add(rollup.block)
+                    found.has_hours |= rollup.block not in rows and sums.rows > 0
                     covered.append(Coverage.from_bytes(sums.coverage))
                     yield sums.tree, sums.weight
-                elif one.block not in rows:
-                    found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", sums))
+                elif rollup.block not in rows:
+                    found.missing.append(MissingSource(f"{ROLLUPS}/{rollup.block}", sums))
 
     def _read(
-        self, one: StoredFlameGraphs, query: _RollupQuery, span: tuple[int, int], rows: int | None
+        self, rollup: StoredFlameGraphs, query: _RollupQuery, span: tuple[int, int], rows: int | None
     ) -> _Sums | str:
         """Return the number of matching rows in a file and their call tree. If the file cannot be used, return the
         reason.
         """
         try:
-            file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
-            cells = _chosen(file, query, span, one.deletions)
+            file = FlameGraphFile(open_object(self._bucket, rollup.key, rollup.size_bytes))
+            cells = _chosen(file, query, span, rollup.deletions)
             count = sum(cell.profiles for cell in cells)
             if rows is not None and count != rows:
                 return f"covers {count} rows, but the query needs {rows}"
@@ -344,7 +352,7 @@ class RollupQuerier:
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighted(file.gauge_trees(known)), there.to_bytes())
         except (ObjectNotFoundError, ArrowException, OSError, ValueError) as error:
-            log.warning("rollup_left_out", key=one.key, problem=str(error))
+            log.warning("rollup_left_out", key=rollup.key, problem=str(error))
             return str(error)
         except StorageError as error:
             if rows is None:
@@ -359,9 +367,9 @@ def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> 
     """
     whole = {read.part_id: read.whole for read in reads if read.source == BUCKET and not len(read.row_fingerprint)}
     return {
-        one.part_id: int(one.profile_counts[np.isin(one.fingerprint, whole[one.part_id])].sum())
-        for one in digests
-        if one.source == BUCKET and one.part_id in whole
+        digest.part_id: int(digest.profile_counts[np.isin(digest.fingerprint, whole[digest.part_id])].sum())
+        for digest in digests
+        if digest.source == BUCKET and digest.part_id in whole
     }
 
 
@@ -369,7 +377,9 @@ def _profile_types(request: ReadRequest, matchers: Sequence[Matcher]) -> list[st
     """Return the types whose cells a request needs, its main type first. None stands for all."""
     if request.estimates:
         return [CPU_TIME.id, CPU_SURPLUS.id]
-    return [next((one.value for one in matchers if (one.name, one.op) == (LABEL_PROFILE_TYPE, "=")), None)]
+    return [
+        next((matcher.value for matcher in matchers if (matcher.name, matcher.op) == (LABEL_PROFILE_TYPE, "=")), None)
+    ]
 
 
 def _added_cells(file: FlameGraphFile, cells: Sequence[RollupCell], estimates: bool) -> _Sums:
@@ -415,7 +425,7 @@ def _chosen(
 
     def matching(step_ns: int) -> list[RollupCell]:
         cells = chain.from_iterable(
-            file.cells(step_ns, one, service) for one in _profile_types(query.request, matchers)
+            file.cells(step_ns, type_id, service) for type_id in _profile_types(query.request, matchers)
         )
         return [cell for cell in cells if select_labels(matchers, _labels_of(cell))]
 
@@ -448,4 +458,6 @@ def _labels_of(cell: RollupCell) -> Labels:
 
 
 def _may_be_deleted(cell: RollupCell, deletions: Sequence[Deletion]) -> bool:
-    return any(one.may_affect(_labels_of(cell), cell.start_ns, cell.start_ns + cell.step_ns - 1) for one in deletions)
+    return any(
+        deletion.may_affect(_labels_of(cell), cell.start_ns, cell.start_ns + cell.step_ns - 1) for deletion in deletions
+    )

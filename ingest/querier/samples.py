@@ -81,7 +81,10 @@ class StoredSamples(PagedSource):
         Raises QueryError, QueryRejectedError and UnavailableError.
         """
         return joined(
-            [self._series(one, self._samples(one, alternatives, start_ms + 1, end_ms)) for one in self._tenants]
+            [
+                self._series(tenant, self._samples(tenant, alternatives, start_ms + 1, end_ms))
+                for tenant in self._tenants
+            ]
         )
 
     def pages(
@@ -107,7 +110,7 @@ class StoredSamples(PagedSource):
             for series_range, replies in zip(
                 series_ranges, _read_ahead(partial(self._fetch, *arguments), pages), strict=True
             ):
-                yield self._series(tenant, [_within(one, series_range) for one in _merged(replies)])
+                yield self._series(tenant, [_within(samples, series_range) for samples in _merged(replies)])
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
@@ -141,7 +144,7 @@ class StoredSamples(PagedSource):
             for row, time_ms, value in zip(identities, samples.times_ms.tolist(), samples.values.tolist(), strict=True):
                 series, own = exemplar_of(labels_of(samples.series[row]))
                 found.setdefault(self._labelled(series, tenant), []).append((time_ms, value, own))
-        return {labels: sorted(some, key=lambda one: one[0]) for labels, some in sorted(found.items())}
+        return {labels: sorted(some, key=lambda exemplar: exemplar[0]) for labels, some in sorted(found.items())}
 
     def count(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> tuple[int, bool]:
         """Return the number of matching samples, and whether that number is exact.
@@ -154,7 +157,9 @@ class StoredSamples(PagedSource):
             if _are_too_many(replies):
                 found, is_all = found + max(reply.rows for reply in replies), False
             else:
-                found += sum(map(len, merged_by_kind(decoded(one) for reply in replies for one in reply.samples)))
+                found += sum(
+                    map(len, merged_by_kind(decoded(encoded) for reply in replies for encoded in reply.samples))
+                )
         return found, is_all
 
     def _samples(self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Samples[Any]]:
@@ -164,8 +169,10 @@ class StoredSamples(PagedSource):
     def _series(self, tenant: str, kinds: Sequence[Samples[Any]]) -> Series:
         floats, *others = kinds
         found = Series(self._labels_of(floats, tenant), floats.offsets, floats.times_ms, floats.values)
-        for one in others:
-            found = found.with_histograms(self._labels_of(one, tenant), one.offsets, one.times_ms, one.values)
+        for histograms in others:
+            found = found.with_histograms(
+                self._labels_of(histograms, tenant), histograms.offsets, histograms.times_ms, histograms.values
+            )
         return found
 
     def _fetch(
@@ -181,7 +188,7 @@ class StoredSamples(PagedSource):
         """Return the replies of all sources. Selectors that name a profile metric are skipped."""
         replies: list[ReadReply] = []
         for matchers in alternatives:
-            named = [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
+            named = [matcher.value for matcher in matchers if (matcher.name, matcher.op) == (METRIC_NAME_LABEL, "=")]
             if start_ms <= end_ms and METRICS.keys().isdisjoint(named):
                 shown = () if named else (Matcher(METRIC_NAME_LABEL, "!~", "|".join(_HIDDEN)),)
                 selection = Selection((tenant,), (*matchers, *shown), None, max(1, start_ms), max(1, end_ms))
@@ -190,7 +197,7 @@ class StoredSamples(PagedSource):
         return replies
 
     def _labels_of(self, samples: Samples[Any], tenant: str) -> list[Labels]:
-        return [self._labelled(_labels(one), tenant) for one in samples.series]
+        return [self._labelled(_labels(series), tenant) for series in samples.series]
 
     def _labelled(self, labels: Labels, tenant: str) -> Labels:
         return with_label(labels, TENANT_LABEL, tenant) if len(self._tenants) > 1 else labels
@@ -216,7 +223,7 @@ def _are_too_many(replies: Sequence[ReadReply]) -> bool:
 
     The result is also True if a worker omitted the samples of only some of its blocks.
     """
-    return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
+    return any(reply.rows > sum(int(i64_column(encoded.count).sum()) for encoded in reply.samples) for reply in replies)
 
 
 def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
@@ -227,13 +234,13 @@ def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
     if _are_too_many(replies):
         problem = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
         raise TooManySamplesError(f"{problem}; choose fewer series or a shorter range")
-    return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
+    return merged_by_kind(decoded(encoded) for reply in replies for encoded in reply.samples)
 
 
 def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
     """Divide the sorted series into one range per page, based on the sample counts in the sources' replies."""
-    weights = [one for reply in replies for one in reply.weights]
-    for found in (decoded(one) for reply in replies for one in reply.samples):
+    weights = [weight for reply in replies for weight in reply.weights]
+    for found in (decoded(encoded) for reply in replies for encoded in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
     lasts = [last for last, _ in in_runs(weights, PAGE_SAMPLES)]
     return [SeriesRange(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
@@ -257,7 +264,7 @@ class AllMetrics(PagedSource):
 
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
         """Return the matching series from both sources."""
-        return joined([one.select(alternatives, start_ms, end_ms) for one in (self._profiles, self.stored)])
+        return joined([source.select(alternatives, start_ms, end_ms) for source in (self._profiles, self.stored)])
 
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int

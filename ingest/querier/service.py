@@ -474,10 +474,10 @@ class Querier:
         )
         request = self._weighted(sel, request)
         # Native frames in roll-ups are not symbolized.
-        are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
+        may_use_rollups = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
         if observe_ms:
             request = observing(request, observe_ms)
-        request, read = self._estimable_rows(sel, request, are_sums_enough)
+        request, read = self._estimable_rows(sel, request, may_use_rollups)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in read.replies):
             raise UnavailableError(
                 "A server process runs an older version that cannot filter by value. Try again after the upgrade."

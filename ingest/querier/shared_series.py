@@ -43,7 +43,7 @@ def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> 
     types = whole(querier.profile_types((tenant,), start_ms, end_ms))
     found = {}
     # The sample types of one profile have the same timestamps.
-    for profile_type in {one.name: one for one in types if one.is_gauge}.values():
+    for profile_type in {gauge.name: gauge for gauge in types if gauge.is_gauge}.values():
         selection = Selection((tenant,), anonymous, profile_type, start_ms, end_ms)
         names = whole(querier.label_names(selection))
         steps: dict[Labels, list[I64]] = defaultdict(list)

@@ -25,7 +25,7 @@ def repository_of_series(series: Sequence[TimeSeries], rules: Sequence[Repositor
     """
     by_time = sorted(series, key=lambda line: max(line.timestamps_ms, default=0))
     found = [repository_of(line.labels, rules) for line in by_time]
-    repositories = {None if one is None else replace(one, revision="") for one in found}
+    repositories = {None if repository is None else replace(repository, revision="") for repository in found}
     return found[-1] if len(repositories) == 1 else None
 
 

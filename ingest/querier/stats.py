@@ -57,4 +57,4 @@ def owners_of(found: FanoutResult) -> set[str]:
 
 def added(holdings: Sequence[DataStats]) -> DataStats:
     """Return the field-by-field sum of the statistics."""
-    return DataStats(*(sum(column) for column in zip(*(astuple(one) for one in holdings), strict=True)))
+    return DataStats(*(sum(column) for column in zip(*(astuple(stats) for stats in holdings), strict=True)))

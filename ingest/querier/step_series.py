@@ -24,8 +24,8 @@ _Reply = TypeVar("_Reply", IntegralReply, PointsReply)
 
 def sum_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
     """Yield the sum per step for each label group. Each profile's value is spread over the profile's duration."""
-    for labels, integrals in _by_group(one for reply in replies for one in reply.integrals).items():
-        steps = np.unique(np.concatenate([i64_column(one.step) for one in integrals]))
+    for labels, integrals in _by_group(integral for reply in replies for integral in reply.integrals).items():
+        steps = np.unique(np.concatenate([i64_column(integral.step) for integral in integrals]))
         if len(steps):
             yield StepSeries(labels, start_ms + steps * step_ms, _integral(integrals, steps))
 
@@ -37,14 +37,14 @@ def gauge_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> I
     time that the group's own profiles cover. A process that starts or ends within a step therefore does not appear to
     use less in that step.
     """
-    integrals = _by_group(one for reply in replies for one in reply.integrals)
-    for labels, points in _by_group(one for reply in replies for one in reply.points).items():
-        steps, index = np.unique(np.concatenate([i64_column(one.step) for one in points]), return_inverse=True)
-        values = np.bincount(index, np.concatenate([i64_column(one.total) for one in points])).astype(np.float64)
-        has_several = np.bincount(index, np.concatenate([i64_column(one.count) for one in points])) > 1
+    integrals = _by_group(integral for reply in replies for integral in reply.integrals)
+    for labels, points in _by_group(group for reply in replies for group in reply.points).items():
+        steps, index = np.unique(np.concatenate([i64_column(group.step) for group in points]), return_inverse=True)
+        values = np.bincount(index, np.concatenate([i64_column(group.total) for group in points])).astype(np.float64)
+        has_several = np.bincount(index, np.concatenate([i64_column(group.count) for group in points])) > 1
         times_ms = start_ms + steps * step_ms
         if has_several.any():
-            coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals[labels])
+            coverage = Coverage.union(Coverage.from_bytes(integral.coverage) for integral in integrals[labels])
             ends_ns = (times_ms + 1) * NS_PER_MS
             covered_ns = np.maximum(coverage.lengths_ns(ends_ns - step_ms * NS_PER_MS, ends_ns), 1)
             values = np.where(has_several, _integral(integrals[labels], steps) / covered_ns, values)
@@ -54,17 +54,17 @@ def gauge_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> I
 
 def _by_group(replies: Iterable[_Reply]) -> dict[Labels, list[_Reply]]:
     groups: dict[Labels, list[_Reply]] = defaultdict(list)
-    for one in replies:
-        groups[tuple(sorted((name, value) for name, value in one.labels if value))].append(one)
+    for group in replies:
+        groups[tuple(sorted((name, value) for name, value in group.labels if value))].append(group)
     return groups
 
 
 def _integral(integrals: Iterable[IntegralReply], steps: I64) -> NDArray[np.float64]:
     """Return the sum of the integrals for each step in ``steps``, which must be in ascending order."""
     total = np.zeros(len(steps))
-    for one in integrals:
-        own = i64_column(one.step)
+    for integral in integrals:
+        own = i64_column(integral.step)
         at = np.minimum(np.searchsorted(steps, own), len(steps) - 1)
         is_wanted = steps[at] == own
-        total[at[is_wanted]] += f64_column(one.value)[is_wanted]
+        total[at[is_wanted]] += f64_column(integral.value)[is_wanted]
     return total

@@ -50,8 +50,8 @@ def together(reports: Sequence[SourceReport]) -> SourceReport:
     queried = {name for report in reports for name in report.asked}
     missing: dict[str, MissingSource] = {}
     for report in reports:
-        for one in report.missing:
-            missing.setdefault(one.name, one)
+        for source in report.missing:
+            missing.setdefault(source.name, source)
     return SourceReport(
         tuple(sorted(queried)),
         tuple(missing[name] for name in sorted(missing)),

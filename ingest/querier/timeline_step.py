@@ -45,8 +45,8 @@ def fitted_step_ms(
 
 def _counts(replies: Sequence[PointsReply], step_ms: int) -> I64:
     """Return the number of profiles in each step that has any."""
-    fine = np.concatenate([i64_column(one.step) for one in replies])
-    profiles = np.concatenate([i64_column(one.count) for one in replies])
+    fine = np.concatenate([i64_column(reply.step) for reply in replies])
+    profiles = np.concatenate([i64_column(reply.count) for reply in replies])
     counts = np.bincount(-(-fine * _FINE_MS // step_ms), profiles)
     return counts[counts > 0].astype(np.int64)
 
@@ -54,4 +54,6 @@ def _counts(replies: Sequence[PointsReply], step_ms: int) -> I64:
 def _is_even(lines: Iterable[Sequence[float]]) -> bool:
     """Return whether adjacent points are similar. A line's first and last points are ignored, being incomplete."""
     inner = [np.asarray(line[1:-1], np.float64) for line in lines]
-    return bool(sum(np.abs(np.diff(one)).sum() for one in inner) <= _EVEN * sum(one[1:].sum() for one in inner))
+    return bool(
+        sum(np.abs(np.diff(counts)).sum() for counts in inner) <= _EVEN * sum(counts[1:].sum() for counts in inner)
+    )

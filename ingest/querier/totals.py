@@ -15,12 +15,14 @@ __all__ = ["Totals", "merge_totals"]
 
 def merge_totals(replies: Sequence[ReadReply], by_leaf: bool) -> Totals:
     """Add up the replies. Sources of version 0.8 and earlier send timeline points, which have no leaves."""
-    points = [one for reply in replies for one in reply.points]
+    points = [group for reply in replies for group in reply.points]
     if points and by_leaf:
         raise UnavailableError(
             "A server process runs an older version that cannot sum by function. Try again after the upgrade."
         )
-    return Totals.together([*(one.decoded() for reply in replies for one in reply.totals), *map(_of_points, points)])
+    return Totals.together(
+        [*(totals.decoded() for reply in replies for totals in reply.totals), *map(_of_points, points)]
+    )
 
 
 def _of_points(points: PointsReply) -> Totals:

@@ -58,7 +58,7 @@ class Selection:
         if self.profile_type is None:
             return self.matchers
         if self.added_types:
-            any_type = "|".join(re.escape(one.id) for one in (self.profile_type, *self.added_types))
+            any_type = "|".join(re.escape(profile_type.id) for profile_type in (self.profile_type, *self.added_types))
             return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=~", any_type))
         return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=", self.profile_type.id))
 
@@ -216,7 +216,7 @@ def whole(result: QueryResult[T]) -> T:
     """
     if not result.sources.complete:
         if (gaps := _gaps.get()) is None:
-            missing = ", ".join(one.name for one in result.sources.missing)
+            missing = ", ".join(source.name for source in result.sources.missing)
             raise UnavailableError(f"These sources did not respond: {missing}.")
         gaps.append(result.sources)
     return result.value

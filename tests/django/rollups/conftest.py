@@ -147,8 +147,8 @@ class Scene:
         """Return a querier over the bucket. The ingesters are empty."""
         catalogue = OrmCatalogue()
         rollups = RollupQuerier(OrmRollups(), self.bucket, ["version"])
-        gatherer = QueryFanout(self, self, catalogue, 1.0, 10_000, deletions=catalogue.deletions, rollups=rollups)
-        return Querier(gatherer, lambda _: Limits(), lambda: self.now_ns // 1_000_000, NoNames())
+        fanout = QueryFanout(self, self, catalogue, 1.0, 10_000, deletions=catalogue.deletions, rollups=rollups)
+        return Querier(fanout, lambda _: Limits(), lambda: self.now_ns // 1_000_000, NoNames())
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(("a",), (), {}, 1)

@@ -138,8 +138,8 @@ class CompactingCluster:
 
     def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], FanoutResult]:
         """Query a range. Returns each profile's count, keyed by its stack name, and the fan-out result."""
-        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
-        gathered = gatherer.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
+        fanout = QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
+        gathered = fanout.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
         profiles = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]
         merged = read_profile(merge_profiles(profiles)) if profiles else {}
         return {stack[-1].functions[0][0]: value for stack, value in merged.items()}, gathered

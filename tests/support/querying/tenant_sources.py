@@ -45,5 +45,5 @@ class TenantSources:
         self, limits: Mapping[str, Limits] | None = None, now_ms: Callable[[], int] = lambda: NOW_MS
     ) -> Querier:
         chosen = limits or {}
-        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=100)
-        return Querier(gatherer, lambda tenant: chosen.get(tenant, Limits()), now_ms)
+        fanout = QueryFanout(self, self, self, 1.0, max_blocks=100)
+        return Querier(fanout, lambda tenant: chosen.get(tenant, Limits()), now_ms)

@@ -147,8 +147,8 @@ class Installation:
     def querier(self) -> Querier:
         """Return a querier over all sources."""
         catalogue = OrmCatalogue()
-        gatherer = QueryFanout(self, self, catalogue, 1.0, max_blocks=10_000, deletions=catalogue.deletions)
-        return Querier(gatherer, lambda _: Limits(), lambda: self.now_ns // 10**6)
+        fanout = QueryFanout(self, self, catalogue, 1.0, max_blocks=10_000, deletions=catalogue.deletions)
+        return Querier(fanout, lambda _: Limits(), lambda: self.now_ns // 10**6)
 
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(OWNERS, (), {}, 3)

@@ -47,11 +47,11 @@ class StoreSources:
 
     def profiles_at(self, *times: int) -> list[int]:
         """Return how many profiles a query finds at each of these times."""
-        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=100)
+        fanout = QueryFanout(self, self, self, 1.0, max_blocks=100)
         counts = []
         for time_ns in times:
             request = ReadRequest(ReadOp.POINTS, TENANT, "[]", time_ns, time_ns + 1, step_ns=1, origin_ns=time_ns)
-            replies = gatherer.rows(request, rotation=0).replies
+            replies = fanout.rows(request, rotation=0).replies
             points = [points for reply in replies for points in reply.points]
             # Each profile has a row for each of its two sample types.
             counts.append(sum(int(i64_column(one.count).sum()) for one in points) // 2)

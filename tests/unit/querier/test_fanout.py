@@ -74,7 +74,7 @@ class Cluster:
         self.after()
         return replies
 
-    def gatherer(self) -> QueryFanout:
+    def fanout(self) -> QueryFanout:
         class Blocks:
             blocks = staticmethod(self.catalogue)
             superseded = staticmethod(lambda tenant, start_ns, end_ns: ())
@@ -82,7 +82,7 @@ class Cluster:
         return QueryFanout(self, self, Blocks(), 1.0, max_blocks=100)
 
     def read(self) -> FanoutResult:
-        return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
+        return self.fanout().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
     def read_without(self, failing: Collection[str]) -> FanoutResult:
         """Read while these ingesters do not respond."""
@@ -257,7 +257,7 @@ def test_blocks_that_an_ingester_has_served_are_not_read_again() -> None:
 
     blocks = [BlockRef(part_id, TENANT, "", 1) for part_id in ("known", "merged")]
     cluster = Cluster({"a": [], "b": []}, blocks, fault=respond)
-    cluster.gatherer().metadata(ReadRequest(ReadOp.SAMPLES, TENANT, matchers_to_json(()), 0, 1000))
+    cluster.fanout().metadata(ReadRequest(ReadOp.SAMPLES, TENANT, matchers_to_json(()), 0, 1000))
     assert read == ["merged"]
 
 

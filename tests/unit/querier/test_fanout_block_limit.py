@@ -59,12 +59,12 @@ class BlocksInABucket:
         }
 
 
-def merge(gatherer: QueryFanout) -> FanoutResult:
-    return gatherer.rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
+def merge(fanout: QueryFanout) -> FanoutResult:
+    return fanout.rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
 
-def label_names(gatherer: QueryFanout) -> FanoutResult:
-    return gatherer.metadata(ReadRequest(ReadOp.LABEL_NAMES, TENANT, matchers_to_json(()), 0, 1000))
+def label_names(fanout: QueryFanout) -> FanoutResult:
+    return fanout.metadata(ReadRequest(ReadOp.LABEL_NAMES, TENANT, matchers_to_json(()), 0, 1000))
 
 
 @pytest.mark.parametrize("query", [merge, label_names])

@@ -205,11 +205,11 @@ class Cluster:
             for source in run.queried_at
         }
 
-    def gatherer(self) -> QueryFanout:
+    def fanout(self) -> QueryFanout:
         return QueryFanout(self, self, self, 30.0, max_blocks=100, minimized=MinimizedReads(self, HEDGE))
 
     def read(self) -> FanoutResult:
-        return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
+        return self.fanout().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
     def digested(self) -> set[str]:
         return {source for source, op in self.requests if op is ReadOp.DIGESTS} - {BUCKET}
@@ -305,7 +305,7 @@ def test_bucket_outage_falls_back_to_uploaded_blocks_on_ingesters() -> None:
     assert [one.name for one in gathered.sources.missing] == [BUCKET]
 
     labels = ReadRequest(ReadOp.LABEL_NAMES, TENANT, matchers_to_json(()), 0, 1000)
-    assert cluster.gatherer().metadata(labels).sources.complete
+    assert cluster.fanout().metadata(labels).sources.complete
 
     cluster.blocks_in_bucket.append(BlockRef("block-of-last-week", TENANT, TENANT, 1))
     assert not cluster.read().sources.complete

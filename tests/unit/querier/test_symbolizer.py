@@ -50,8 +50,8 @@ def querier(names: Names) -> Querier:
         sources.add(owner)
         record = push(group, tenant=TENANT)
         sources.heads[owner].append(replace(record, symbols=with_build_id(record.symbols, BUILD_ID)))
-    gatherer = QueryFanout(sources, sources, sources, 1.0, max_blocks=100)
-    return Querier(gatherer, lambda tenant: Limits(), lambda: NOW_MS, names)
+    fanout = QueryFanout(sources, sources, sources, 1.0, max_blocks=100)
+    return Querier(fanout, lambda tenant: Limits(), lambda: NOW_MS, names)
 
 
 def stacks(names: Names, choice: SampleFilter | None = None) -> dict[str, int]:
