@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from django.conf import settings
@@ -16,6 +15,7 @@ from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
 from ingest.application.findings import dismiss, get_findings, take_back
 from ingest.application.incidents import notifies_no_one
+from ingest.clock import unix_ms
 from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.kinds import FINDING_LABELS, FindingKind
 from ingest.profiles.reasons import Rejection
@@ -53,7 +53,7 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
         return {}
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
-    found, now_ms = get_findings(tenant, person.name, may_silence=is_admin), _now_ms()
+    found, now_ms = get_findings(tenant, person.name, may_silence=is_admin), unix_ms()
     rows = {finding.id: _shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced}
     of_server = [row for row in rows.values() if row["kind"] == "server"]  # first, because all else depends on it
     symptoms = [symptom for incident in found.incidents for symptom in incident.symptoms]
@@ -159,7 +159,3 @@ def _amount(value: float, unit: str) -> str:
             return shown_number(value)
         case _:
             return quantity(round(value), unit)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

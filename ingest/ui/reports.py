@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -18,6 +17,7 @@ from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
 from ingest.application.reports import get_explanation, get_report, get_style
+from ingest.clock import unix_ms
 from ingest.insights.reports.comparison_document import comparison_document
 from ingest.insights.reports.document import Document
 from ingest.insights.reports.report_document import report_document
@@ -111,7 +111,7 @@ def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
 
 def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
     """Return the (end time, label) options of the week selector."""
-    monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
+    monday_ms = last_monday_ms(unix_ms())
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
     weeks = {"": "Last 7 days"} | {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
     weeks.setdefault(request.GET.get("until", ""), "Week ending at the selected time")

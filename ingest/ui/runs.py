@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 from typing import Any, Final
 
+from ingest.clock import unix_ms
 from ingest.insights.process_state.documents import schedule_documents
 from ingest.insights.process_state.runs import ScriptRun, previous_run, read_failure_stack, read_runs
 from ingest.insights.service_stats.endpoints import run_costs
@@ -13,7 +13,6 @@ from ingest.profiles.call_types import BACKLOG_WALL
 from ingest.profiles.process_state import RUNS
 from ingest.profiles.processes import host_of
 from ingest.text.process_state_lines import every
-from ingest.time_units import NS_PER_MS
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable
 from ingest.ui.service_scope import ServiceScope
@@ -65,7 +64,7 @@ def runs_tab(scope: ServiceScope) -> dict[str, Any]:
         ],
         "schedules": [
             job | {"every": every(job["interval_ms"]), "due": as_datetime(job["due_ms"])}
-            for job in schedule_documents(reader, replace(sel, end_ms=min(sel.end_ms, time.time_ns() // NS_PER_MS)))
+            for job in schedule_documents(reader, replace(sel, end_ms=min(sel.end_ms, unix_ms())))
         ],
         "run_count": len(runs),
         "failed_count": len(failed),

@@ -5,13 +5,13 @@ notifications.
 from __future__ import annotations
 
 import threading
-import time
 from functools import partial
 from typing import IO, Final
 
 import structlog
 
 from ingest.alerting.alertmanager.deliveries import DeliveryFailure, DeliveryTracker, parse_log_line, without_secrets
+from ingest.clock import unix_ms
 
 log = structlog.get_logger(__name__)
 
@@ -34,7 +34,7 @@ class AlertmanagerLog:
     def failures(self) -> tuple[DeliveryFailure, ...]:
         """Return the integrations whose last notification failed."""
         with self._lock:
-            return self._tracker.failures(time.time_ns() // 1_000_000)
+            return self._tracker.failures(unix_ms())
 
     def reset(self) -> None:
         """Clear all failures. Called for a new configuration, which may have different integrations."""
@@ -52,7 +52,7 @@ class AlertmanagerLog:
     def _handle(self, line: bytes) -> None:
         entry = parse_log_line(line)
         with self._lock:
-            self._tracker.observe(entry, time.time_ns() // 1_000_000)
+            self._tracker.observe(entry, unix_ms())
         if entry.is_problem:
             fields = {"message": entry.msg, "problem": entry.err, "receiver": entry.receiver}
             shown = {name: without_secrets(text) for name, text in fields.items() if text}

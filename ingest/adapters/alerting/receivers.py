@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -28,6 +27,7 @@ from ingest.alerting.rules.alerts import Alert, AlertState
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.service_payloads import REQUESTS_BY_FORMAT, plain_text
 from ingest.alerting.rules.templates import Piece
+from ingest.clock import unix_ms
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import Message, message_of
@@ -174,7 +174,7 @@ class NotificationSender:
                 self.records.pause(named, result.retry_after_seconds)
             if result.is_rejection:
                 return self.records.record_rejection(named, subject, f"{result.problem} {result.said}".strip())
-            before = self.records.note(named, result, time.time_ns() // 1_000_000)
+            before = self.records.note(named, result, unix_ms())
             if not result.problem:
                 self.records.clear_rejection(named, subject)
         except UnavailableError:

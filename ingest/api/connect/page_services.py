@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from ingest.api.access.tenancy import Scope
@@ -10,6 +9,7 @@ from ingest.api.proto import capabilities_pb2, settings_pb2, version_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
+from ingest.clock import unix_ms
 from ingest.profiles.reasons import ConnectCode
 from ingest.saved_items import MAX_SETTING_NAME_CHARS, MAX_SETTING_VALUE_CHARS, MAX_SETTINGS, SaveResult, Setting
 from ingest.wiring import pages
@@ -68,7 +68,7 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
         )
     if "\0" in sent.name + sent.value:
         raise invalid("Names and values must not contain the character NUL.")
-    modified_at_ms = sent.modifiedAt if sent.modifiedAt > 0 else time.time_ns() // 1_000_000
+    modified_at_ms = sent.modifiedAt if sent.modifiedAt > 0 else unix_ms()
     setting = Setting(sent.name, sent.value, modified_at_ms)
     stored = pages.get_page_settings().put(call.tenant, setting)
     if stored is SaveResult.OLDER:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from contextlib import ExitStack
 from typing import Any
 
@@ -16,6 +15,7 @@ from rest_framework.request import Request
 from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.view import LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
+from ingest.clock import unix_ms
 from ingest.promql.error_location import locate_error
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.series import QuerySyntaxError
@@ -23,7 +23,7 @@ from ingest.promql.syntax import conditions, is_ordered, is_range, parse, select
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
 from ingest.text.units import no_duration, parse_duration
-from ingest.time_units import MS_PER_DAY, NS_PER_MS
+from ingest.time_units import MS_PER_DAY
 from ingest.wiring.metrics import get_results_cache
 
 #: Maximum number of points per series, as in Prometheus.
@@ -79,7 +79,7 @@ class InstantQueryView(_ExpressionView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at a single timestamp, by default now."""
-        time_ms = self.time_parameter(request, "time", time.time_ns() // NS_PER_MS)
+        time_ms = self.time_parameter(request, "time", unix_ms())
         expression = parse(self.given(request).get("query", ""))
         evaluator = Evaluator(self.source(), Range(time_ms, time_ms))
         if is_range(expression):

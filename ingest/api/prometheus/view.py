@@ -18,6 +18,7 @@ from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.prometheus import responses, serializers
 from ingest.api.rest.parameters import Parameters
 from ingest.api.rest.view import ApiView
+from ingest.clock import unix_ms
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Reason
 from ingest.promql.pages import Alternatives
@@ -106,7 +107,7 @@ class PrometheusView(ApiView):
 
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day."""
-        now_ms = time.time_ns() // NS_PER_MS
+        now_ms = unix_ms()
         return self.time_parameter(request, "start", now_ms - length_ms), self.time_parameter(request, "end", now_ms)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import asdict
 from typing import Any
 
@@ -16,6 +15,7 @@ from ingest.api.rest import inbox_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.application.senders import noted_senders
+from ingest.clock import unix_ms
 from ingest.inbox.documents import LIMIT_OF, words_of
 from ingest.inbox.senders import findings_of
 from ingest.inbox.types import Row
@@ -59,7 +59,7 @@ class InboxHoursView(ApiView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the tenant's profiles by verdict and reason, for the last 24 hours and the current hour."""
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = unix_ms()
         hours = get_inbox().hours(self.tenant(), now_ms)
         counts = [{**asdict(one), "limit": LIMIT_OF.get(one.reason, "")} for one in hours]
         return json_response({"now_ms": now_ms, "counts": counts, "enabled": settings.INGEST.inbox_rows > 0})
@@ -96,7 +96,7 @@ class FindingsView(ApiView):
                     for sender, text in finding.notes
                 ],
             }
-            for finding in findings_of(noted_senders(self.tenant(), time.time_ns() // 1_000_000))
+            for finding in findings_of(noted_senders(self.tenant(), unix_ms()))
         ]
         return json_response({"findings": findings, "enabled": settings.INGEST.inbox_rows > 0})
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
@@ -24,6 +23,7 @@ from ingest.api.rest.fields import ChoiceField
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView
 from ingest.application.reports import get_explanation, get_report, get_style
+from ingest.clock import unix_ms
 from ingest.insights.reports import markdown
 from ingest.insights.reports.comparison_document import comparison_document
 from ingest.insights.reports.document import Document
@@ -60,7 +60,7 @@ class ReportQuery(RangeQuery):
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
-        until_ms = min(attrs.get("until", _now_ms()), _now_ms())
+        until_ms = min(attrs.get("until", unix_ms()), unix_ms())
         length_ms = until_ms - attrs.get("from", until_ms - MS_PER_WEEK)
         # `now-7d` and `now` are parsed at slightly different times. Round, so that the range is exactly a week.
         length_ms = round(length_ms, -3)
@@ -155,7 +155,3 @@ def _styles() -> str:
     """Return the style sheets of the page, without their comments."""
     sheets = (Path(str(finders.find(f"phlare/{name}.css"))).read_text("utf-8") for name in ("theme", "report"))
     return re.sub(r"/\*.*?\*/\s*", "", "".join(sheets), flags=re.DOTALL)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
