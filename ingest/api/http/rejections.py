@@ -6,7 +6,7 @@ DRF's ``{"detail": ...}`` format is never used: Connect clients treat it as a se
 from __future__ import annotations
 
 import logging
-from typing import Any
+from typing import Any, TypeVar
 
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig, TooManyFieldsSent, TooManyFilesSent
@@ -26,6 +26,8 @@ _HTTP_STATUS = {Reason.BODY_TOO_LARGE: 413}
 #: Default value of the ``Retry-After`` header.
 RETRY_AFTER_SECONDS = 2
 
+T = TypeVar("T")
+
 
 class RequestRejectedError(Exception):
     """Raised by a view to respond with a rejection."""
@@ -33,6 +35,13 @@ class RequestRejectedError(Exception):
     def __init__(self, rejection: Rejection) -> None:
         super().__init__(rejection.message)
         self.rejection = rejection
+
+
+def accepted(result: T | Rejection) -> T:
+    """Return the result of a step of a view. Raises RequestRejectedError if it is a rejection."""
+    if isinstance(result, Rejection):
+        raise RequestRejectedError(result)
+    return result
 
 
 def rejection_response(rejection: Rejection, **extra: Any) -> HttpResponse:

@@ -9,11 +9,10 @@ from django.http import HttpResponse
 from rest_framework.request import Request
 
 from ingest.api.http.body import read_body
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import accepted
 from ingest.api.prometheus.view import PrometheusView
 from ingest.metrics.remote_read import RemoteReadQuery, packed_response, read_request, written_series
 from ingest.metrics.remote_write import unpack_snappy
-from ingest.profiles.reasons import Rejection
 from ingest.promql.series import Series, TooManySamplesError
 from ingest.querier.samples import StoredSamples
 
@@ -31,10 +30,8 @@ class ReadView(PrometheusView):
     def post(self, request: Request) -> HttpResponse:
         """Return the samples of the series that each query of the request selects."""
         body = read_body(request.META, _MAX_BYTES)
-        message = body if isinstance(body, Rejection) else unpack_snappy(body, _MAX_BYTES)
-        wanted = message if isinstance(message, Rejection) else read_request(message)
-        if isinstance(wanted, Rejection):
-            raise RequestRejectedError(wanted)
+        message = accepted(unpack_snappy(accepted(body), _MAX_BYTES))
+        wanted = accepted(read_request(message))
         found = _select(self.source().stored, wanted)
         written = packed_response(map(_written, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})

@@ -29,7 +29,7 @@ from ingest.alerting.rules.template_functions import shown
 from ingest.api.access.credentials import actor_in
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import accepted
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
@@ -135,9 +135,7 @@ class _ConfigView(PrometheusView):
 
     def set_groups(self, request: Request, namespace: str) -> HttpResponse:
         """Create or replace the rule groups in the request body."""
-        body = read_body(request.META, MAX_CHARS)
-        if isinstance(body, Rejection):
-            raise RequestRejectedError(body)
+        body = accepted(read_body(request.META, MAX_CHARS))
         text = settings_text(body)
         if isinstance(text, Rejection):
             raise InvalidRulesError(text.message)

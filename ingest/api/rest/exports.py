@@ -17,7 +17,7 @@ from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import about_values
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import RequestRejectedError, accepted
 from ingest.api.otlp_message import otlp_request
 from ingest.api.rest import export_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
@@ -27,7 +27,6 @@ from ingest.profiles.exports.formats import EXPORTERS, Exporter, ExportFormat, E
 from ingest.profiles.exports.stacks import too_large
 from ingest.profiles.exports.top_table import top_diff
 from ingest.profiles.flamegraph.flamegraph import top_functions
-from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.profiles.stacks.namesakes import with_distinct_names
@@ -103,9 +102,7 @@ class ExportView(ApiView):
             return _with(merged, otlp_request(merged.value, _service_name(selection)))
         bound = {ExportInput.WHOLE: nodes or None, ExportInput.DRAWN: nodes}.get(exporter.reads)
         stacks = querier.merge_by_name(selection, bound)
-        made = exporter.encode(stacks.value, caption, nodes)
-        if isinstance(made, Rejection):
-            raise RequestRejectedError(made)
+        made = accepted(exporter.encode(stacks.value, caption, nodes))
         return _with(stacks, made)
 
 

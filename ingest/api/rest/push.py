@@ -14,7 +14,7 @@ from rest_framework.request import Request
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, rejection_response
+from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, accepted, rejection_response
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameter_aliases import labels_beside_pprof
@@ -22,6 +22,7 @@ from ingest.api.rest.view import ApiView
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.pprof_file import describe_pprof
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
 
@@ -76,31 +77,30 @@ class PushView(ApiView):
         stored twice. Send profiles that have no timestamp to `/api/v1/upload`.
         """
         tenant = self.tenant()
-        limits = processes.get_limits(tenant)
-        raw = read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio)
         origin = PushOrigin(
             tenant, Endpoint.REST, request.META.get("HTTP_USER_AGENT", ""), content_length(request.environ)
         )
-        if isinstance(raw, Rejection):
-            reject_unread(origin, raw)
-            raise RequestRejectedError(raw)
-        if not raw:
-            empty = Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile.")
-            reject_unread(origin, empty)
-            raise RequestRejectedError(empty)
-        labels = labels_beside_pprof(request.query_params.pairs())
-        if isinstance(labels, Rejection):
-            reject_unread(origin, labels)
-            raise RequestRejectedError(labels)
-        described = describe_pprof(raw, limits)
-        if isinstance(described, Rejection) and _NAME not in labels:
-            reject_unread(origin, described)
-            raise RequestRejectedError(described)
-        # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
-        profile = ConvertedProfile((), raw) if isinstance(described, Rejection) else described
-        labels.setdefault(_NAME, dict(profile.labels).get(_NAME, ""))
-        series = RawSeries(tuple(labels.items()), (raw, *profile.alternates))
-        return push_response(store(origin, [series]), {}, profile.notes)
+        try:
+            series, notes = _read_series(request, processes.get_limits(tenant))
+        except RequestRejectedError as error:
+            reject_unread(origin, error.rejection)
+            raise
+        return push_response(store(origin, [series]), {}, notes)
+
+
+def _read_series(request: Request, limits: Limits) -> tuple[RawSeries, Sequence[str]]:
+    """Return the pushed profile with its labels, and the notes on its conversion. Raises RequestRejectedError."""
+    raw = accepted(read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio))
+    if not raw:
+        raise RequestRejectedError(Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile."))
+    labels = accepted(labels_beside_pprof(request.query_params.pairs()))
+    described = describe_pprof(raw, limits)
+    # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
+    if isinstance(described, Rejection) and _NAME in labels:
+        described = ConvertedProfile((), raw)
+    profile = accepted(described)
+    labels.setdefault(_NAME, dict(profile.labels).get(_NAME, ""))
+    return RawSeries(tuple(labels.items()), (raw, *profile.alternates)), profile.notes
 
 
 def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:

@@ -21,7 +21,7 @@ from rest_framework.serializers import CharField
 from ingest.api.http.compression import compress
 from ingest.api.http.ignored import ignored_header
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import RequestRejectedError, accepted
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameters import values_of
 from ingest.api.rest.view import ApiView
@@ -210,9 +210,7 @@ class PyroscopeLabelValuesView(RenderView):
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "label is missing. Set it to the name of a label.")
             )
-        matchers = parse_selector(request.query_params.get("query") or "{}")
-        if isinstance(matchers, Rejection):
-            raise RequestRejectedError(matchers)
+        matchers = accepted(parse_selector(request.query_params.get("query") or "{}"))
         now_ns = time.time_ns()
         start_ms, end_ms = (_time_ms(request, name, now_ns, 0) for name in ("from", "until"))
         name = "__profile_type__" if label == "__name__" else label
@@ -227,17 +225,13 @@ def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
     """Split a query into its profile type and its other matchers."""
     if not text:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
-    matchers = parse_selector(text)
-    if isinstance(matchers, Rejection):
-        raise RequestRejectedError(matchers)
+    matchers = accepted(parse_selector(text))
     names = [one for one in matchers if one.name == "__name__" and one.op == "="]
     if not names:
         raise RequestRejectedError(
             Rejection(Reason.BAD_REQUEST, f"{parameter} has no profile type in front of its braces.")
         )
-    profile_type = parse_profile_type(names[0].value)
-    if isinstance(profile_type, Rejection):
-        raise RequestRejectedError(profile_type)
+    profile_type = accepted(parse_profile_type(names[0].value))
     return profile_type, tuple(one for one in matchers if one is not names[0])
 
 

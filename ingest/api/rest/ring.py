@@ -16,7 +16,7 @@ from rest_framework.request import Request
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import RequestRejectedError, accepted
 from ingest.api.rest import ring_serializers as shapes
 from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
@@ -109,10 +109,7 @@ class AdministrationView(ApiView):
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
         """Reject the request unless it comes from an administrator."""
-        actor = administrator_of(request._request)
-        if isinstance(actor, Rejection):
-            raise RequestRejectedError(actor)
-        self.actor = actor
+        self.actor = accepted(administrator_of(request._request))
 
     def report(self, instance: str, result: ActionResult) -> HttpResponse:
         """Return the response for an action's result. Raises RequestRejectedError if the action failed."""

@@ -19,7 +19,7 @@ from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import compress
 from ingest.api.http.form import FormPart, is_form, read_parts
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.http.rejections import RequestRejectedError, accepted
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
@@ -352,9 +352,7 @@ class InspectFunctionView(_FileView):
         with self.brought(request, InspectFunctionQuery) as upload:
             query = upload.query
             wanted = query["profile"], query["function"], MAX_LINES, query["format"]
-            found = read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted)
-            if isinstance(found, Rejection):
-                raise RequestRejectedError(found)
+            found = accepted(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
             listings = [listing_document(one, None) for one in found.listings]
             return json_response({"whole": found.whole, "listings": listings})
 
@@ -371,9 +369,9 @@ class TimeOrderView(_FileView):
     def post(self, request: Request) -> HttpResponse:
         """Return the calls of each thread of a file in chronological order. Nothing is stored."""
         with self.brought(request, FileQuery) as upload:
-            found = read_file(flame_chart_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
-            if isinstance(found, Rejection):
-                raise RequestRejectedError(found)
+            found = accepted(
+                read_file(flame_chart_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
+            )
             document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
             return compress(json_response(document), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
@@ -392,9 +390,7 @@ def _inspected(upload: _UploadedFile) -> HttpResponse:
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
         message = f"max_nodes is {max_nodes}, but max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
         raise RequestRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
-    inspected = read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"])
-    if isinstance(inspected, Rejection):
-        raise RequestRejectedError(inspected)
+    inspected = accepted(read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"]))
     document = {
         "format": inspected.format.value,
         "may_have_times": inspected.may_have_times,

@@ -19,7 +19,7 @@ from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import read_body
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, handle
+from ingest.api.http.rejections import RequestRejectedError, accepted, handle
 from ingest.api.metrics import observe_request
 from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
@@ -83,18 +83,12 @@ class ApiView(APIView):
     def tenants(self) -> tuple[str, ...]:
         """Return the tenants of the request. Only the query scope allows more than one."""
         if self._tenants is None:
-            found = tenants_of(self.request._request, self.scope or Scope.QUERY)
-            if isinstance(found, Rejection):
-                raise RequestRejectedError(found)
-            self._tenants = found
+            self._tenants = accepted(tenants_of(self.request._request, self.scope or Scope.QUERY))
         return self._tenants
 
     def tenant(self) -> str:
         """Return the request's single tenant. Raises RequestRejectedError if the request names several tenants."""
-        tenant = only_one(self.tenants())
-        if isinstance(tenant, Rejection):
-            raise RequestRejectedError(tenant)
-        return tenant
+        return accepted(only_one(self.tenants()))
 
     def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
         """Return the validated query parameters.
@@ -117,9 +111,7 @@ class ApiView(APIView):
         """
         if self.request._request.content_type != "application/json":
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, "Set Content-Type to application/json."))
-        body = read_body(self.request.META, _MAX_JSON_BYTES)
-        if isinstance(body, Rejection):
-            raise RequestRejectedError(body)
+        body = accepted(read_body(self.request.META, _MAX_JSON_BYTES))
         try:
             fields = serializer(data=msgspec.json.decode(body, type=dict))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
