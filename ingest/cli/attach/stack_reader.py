@@ -10,8 +10,8 @@ from typing import NamedTuple, TypeAlias
 
 from ingest.cli.attach.elf import symbol_offsets
 from ingest.cli.attach.layouts import RUNTIME_HEADER_BYTES, StructLayout, layout_for
-from ingest.cli.attach.line_table import line_of
 from ingest.cli.attach.samples import Frame, Stack
+from phlareweb.agent.decoding.line_tables import line_at
 
 #: Deeper stacks lose their outermost frames. The server's default limit is 1000.
 MAX_DEPTH = 990
@@ -103,9 +103,9 @@ class StackReader:
         if key not in self._frames:
             if len(self._frames) >= _MAX_CACHED_FRAMES:
                 self._frames.clear()
-            instruction = (frame.instruction - frame.code - layout.code_instructions) // 2
+            offset = frame.instruction - frame.code - layout.code_instructions
             line_table = self._read(table + _BYTES_DATA, self._pointer(table + _OBJECT_LENGTH))
-            line = line_of(line_table, first_line, instruction)
+            line = line_at(line_table, first_line, offset)
             self._frames[key] = Frame(self._string(name), self._string(file), line)
         return self._frames[key]
 

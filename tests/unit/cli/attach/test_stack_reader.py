@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from types import CodeType
 
-from ingest.cli.attach.line_table import line_of
 from ingest.cli.attach.ptrace import paused
 from ingest.cli.attach.stack_reader import open_stack_reader
 from tests.support.cluster.cluster import wait_for
@@ -28,20 +24,6 @@ class Box:
 for number in range(100):
     Box(number == 99)
 """  # noqa: E501  the stack is printed on the line that waits
-
-
-def code_objects(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from code_objects(constant)
-
-
-def test_lines_equal_those_of_the_interpreter() -> None:
-    module = compile(Path(argparse.__file__).read_text("utf-8"), "argparse.py", "exec")
-    for code in code_objects(module):
-        for start, _, line in code.co_lines():
-            assert line_of(code.co_linetable, code.co_firstlineno, start // 2) == (line or 0)
 
 
 def test_the_stack_equals_the_programs_own_traceback() -> None:
