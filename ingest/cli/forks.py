@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from ingest.cli.attach import processes
+from ingest.attach import processes
 from phlareweb.agent.delivery.program_name import program_name
 
 #: The agents that do not restart after a fork. Each entry has the agent's library path, and the name prefix of a thread

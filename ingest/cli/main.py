@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from ingest.cli import inbox, process_state, query, run, services
-from ingest.cli.attach.command import attach
+from ingest.cli.attach import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
 from ingest.cli.debuginfo import debuginfo

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from ingest.cli.attach.cpu_ledger import CpuLedger
-from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
-from ingest.cli.attach.process_sampler import ProcessSampler
-from ingest.cli.attach.sampler import Sampler, find_program
-from ingest.cli.attach.windows import Window, windows
+from ingest.attach.cpu_ledger import CpuLedger
+from ingest.attach.cpu_sampler import CpuSampler, can_sample
+from ingest.attach.process_sampler import ProcessSampler
+from ingest.attach.sampler import Sampler, find_program
+from ingest.attach.windows import Window, windows
 from tests.integration.agent.accuracy import score, true_costs
 from tests.integration.agent.receiver import PROGRAMS
 from tests.support.cluster.cluster import wait_for

@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ingest.cli.attach.ptrace import paused
-from ingest.cli.attach.stack_reader import open_stack_reader
+from ingest.attach.ptrace import paused
+from ingest.attach.stack_reader import open_stack_reader
 from tests.support.cluster.cluster import wait_for
 
 PROGRAM = """

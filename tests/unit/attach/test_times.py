@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from ingest.cli.attach.processes import CpuTimes
-from ingest.cli.attach.samples import Frame, Samples, Stack
-from ingest.cli.attach.times import UNSEEN, processor_time, wall_time
+from ingest.attach.processes import CpuTimes
+from ingest.attach.samples import Frame, Samples, Stack
+from ingest.attach.times import UNSEEN, processor_time, wall_time
 
 PERIOD = 10
 WORK, NAP = (Frame("work", "a.py", 1),), (Frame("nap", "a.py", 2),)

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from ingest.cli.attach.meter import CpuInterval, Meter
-from ingest.cli.attach.processes import family_of, spent_by
-from ingest.cli.attach.sampler import Recording, Sampler, SamplerError
-from ingest.cli.attach.samples import Samples, Stack, read_samples
-from ingest.cli.attach.times import processor_time, wall_time
+from ingest.attach.meter import CpuInterval, Meter
+from ingest.attach.processes import family_of, spent_by
+from ingest.attach.sampler import Recording, Sampler, SamplerError
+from ingest.attach.samples import Samples, Stack, read_samples
+from ingest.attach.times import processor_time, wall_time
 from ingest.time_units import NS_PER_SECOND
 
 _POLL_SECONDS = 0.5

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Container, Mapping
 
-from ingest.cli.attach.processes import CpuTimes
-from ingest.cli.attach.samples import Frame, Samples, Stack
+from ingest.attach.processes import CpuTimes
+from ingest.attach.samples import Frame, Samples, Stack
 
 #: The placeholder stack for CPU time that has no samples, such as the time of non-Python programs and of very short
 #: work.

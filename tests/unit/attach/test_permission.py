@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.cli.attach.permission import Circumstances, what_it_needs
+from ingest.attach.permission import Circumstances, what_it_needs
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from ingest.cli.attach.processes import CpuTimes
+from ingest.attach.processes import CpuTimes
 
 
 @dataclass(frozen=True, slots=True)

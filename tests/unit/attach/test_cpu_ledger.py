@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ingest.cli.attach.cpu_ledger import CpuLedger
-from ingest.cli.attach.samples import Frame
-from ingest.cli.attach.scheduler import RunState, ThreadCounters, ThreadStatus, run_state
-from ingest.cli.attach.times import UNSEEN
+from ingest.attach.cpu_ledger import CpuLedger
+from ingest.attach.samples import Frame
+from ingest.attach.scheduler import RunState, ThreadCounters, ThreadStatus, run_state
+from ingest.attach.times import UNSEEN
 
 PERIOD = 10
 LONG, SHORT = (Frame("long"),), (Frame("short"),)

@@ -19,13 +19,13 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count
 
-from ingest.cli.attach import processes
-from ingest.cli.attach.cpu_ledger import CpuLedger
-from ingest.cli.attach.process_sampler import ProcessSampler
-from ingest.cli.attach.samples import Frame
-from ingest.cli.attach.scheduler import has_scheduler_statistics, last_switch_ms, process_cpu_ns, prompt_wakeups
-from ingest.cli.attach.stack_reader import SymbolCache, UnsupportedPythonError, open_stack_reader
-from ingest.cli.attach.windows import Window
+from ingest.attach import processes
+from ingest.attach.cpu_ledger import CpuLedger
+from ingest.attach.process_sampler import ProcessSampler
+from ingest.attach.samples import Frame
+from ingest.attach.scheduler import has_scheduler_statistics, last_switch_ms, process_cpu_ns, prompt_wakeups
+from ingest.attach.stack_reader import SymbolCache, UnsupportedPythonError, open_stack_reader
+from ingest.attach.windows import Window
 from ingest.time_units import NS_PER_SECOND
 
 #: The sampler lowers its sampling rate if necessary, so that it uses at most a quarter of a core.

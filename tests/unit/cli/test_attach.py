@@ -15,8 +15,8 @@ import pytest
 from click.testing import CliRunner
 
 from ingest.api.proto import profile_pb2
-from ingest.cli.attach.permission import may_inspect
-from ingest.cli.attach.sampler import find_program
+from ingest.attach.permission import may_inspect
+from ingest.attach.sampler import find_program
 from ingest.cli.main import cli
 
 PROGRAM = """

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple, TypeAlias
 
-from ingest.cli.attach.elf import symbol_offsets
-from ingest.cli.attach.layouts import RUNTIME_HEADER_BYTES, StructLayout, layout_for
-from ingest.cli.attach.samples import Frame, Stack
+from ingest.attach.elf import symbol_offsets
+from ingest.attach.layouts import RUNTIME_HEADER_BYTES, StructLayout, layout_for
+from ingest.attach.samples import Frame, Stack
 from phlareweb.agent.decoding.line_tables import line_at
 
 #: Deeper stacks lose their outermost frames. The server's default limit is 1000.

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ingest.cli.attach.meter import Meter
-from ingest.cli.attach.processes import CpuTimes
+from ingest.attach.meter import Meter
+from ingest.attach.processes import CpuTimes
 
 
 def test_each_interval_has_the_cpu_time_spent_in_it() -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ingest.api.proto import profile_pb2
-from ingest.cli.attach.samples import Frame
-from ingest.cli.attach.windows import Window
+from ingest.attach.samples import Frame
+from ingest.attach.windows import Window
 
 
 def encode(window: Window, time_type: str, period_ns: int) -> bytes:

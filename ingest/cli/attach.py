@@ -13,13 +13,13 @@ from urllib.parse import urlencode
 
 import click
 
-from ingest.cli.attach import processes
-from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
-from ingest.cli.attach.outbox import Outbox
-from ingest.cli.attach.permission import circumstances, may_inspect, what_it_needs
-from ingest.cli.attach.pprof import encode
-from ingest.cli.attach.sampler import Sampler, SamplerError, find_program
-from ingest.cli.attach.windows import Window, windows
+from ingest.attach import processes
+from ingest.attach.cpu_sampler import CpuSampler, can_sample
+from ingest.attach.permission import circumstances, may_inspect, what_it_needs
+from ingest.attach.pprof import encode
+from ingest.attach.sampler import Sampler, SamplerError, find_program
+from ingest.attach.windows import Window, windows
+from ingest.cli.attach_outbox import Outbox
 from ingest.cli.context import Context, server_options
 from ingest.cli.interrupts import stopped_by_ctrl_c
 from ingest.cli.output import amount, print_json, printable

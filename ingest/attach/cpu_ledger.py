@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 
-from ingest.cli.attach.samples import Stack
-from ingest.cli.attach.times import UNSEEN, divided
+from ingest.attach.samples import Stack
+from ingest.attach.times import UNSEEN, divided
 
 
 @dataclass(slots=True)

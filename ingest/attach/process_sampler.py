@@ -6,11 +6,11 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from ingest.cli.attach.cpu_ledger import CpuLedger
-from ingest.cli.attach.ptrace import paused
-from ingest.cli.attach.samples import Frame, Stack
-from ingest.cli.attach.scheduler import RunState, ThreadCounters, ThreadProbe, ThreadStatus, run_state
-from ingest.cli.attach.stack_reader import StackReader, SymbolCache, UnsupportedPythonError, open_stack_reader
+from ingest.attach.cpu_ledger import CpuLedger
+from ingest.attach.ptrace import paused
+from ingest.attach.samples import Frame, Stack
+from ingest.attach.scheduler import RunState, ThreadCounters, ThreadProbe, ThreadStatus, run_state
+from ingest.attach.stack_reader import StackReader, SymbolCache, UnsupportedPythonError, open_stack_reader
 
 #: The frame that represents a library's native threads. If a Python call is waiting for those threads, the frame is
 #: placed under that call.

@@ -1,1 +1,0 @@
-"""``phlare attach``: profiles a running Python process from outside."""
