@@ -35,4 +35,4 @@ def encode(window: Window, time_type: str, period_ns: int) -> bytes:
             profile.location.add(id=locations[frame]).line.add(function_id=function, line=frame.line)
         profile.sample.add(location_id=[locations[frame] for frame in reversed(stack)], value=[time_ns])
     profile.string_table.extend(texts)
-    return profile.SerializeToString()
+    return bytes(profile.SerializeToString())
