@@ -35,7 +35,7 @@ from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
 from ingest.insights.releases.analysis.significance import Mask
-from ingest.insights.releases.analysis.thresholds import MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
+from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
 from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
 from ingest.insights.releases.stack_weights import StackWeights
@@ -158,12 +158,15 @@ class CallComparer:
         return totals
 
     def outside_cpu(self, cpu: HandlerCpu, smallest_change: float) -> OutsideCpu | None:
-        """Return the work outside calls, or None if its share is below ``smallest_change`` on both sides."""
+        """Return the work outside calls, or None if it is that of scripts or its share is below ``smallest_change``."""
         total_ns = cpu.cpu_ns.sum(axis=1)
         if not total_ns.all():
             return None
         shares = cpu.cpu_ns / total_ns[:, None]
-        if shares[:, -1].max() < smallest_change:
+        # The samples of a script have no label, but its runs are calls, and are judged as such.
+        is_script = np.array([self._kinds.get(handler) is CallKind.RUN for handler in self._handlers])
+        is_of_scripts = ((cpu.mean_ns * cpu.calls) @ is_script > MAJORITY * cpu.cpu_ns[:, -1]).any()
+        if is_of_scripts or shares[:, -1].max() < smallest_change:
             return None
         function_shares: dict[str, F64] = defaultdict(lambda: np.zeros(2))
         for at, sel in enumerate(self._selections):

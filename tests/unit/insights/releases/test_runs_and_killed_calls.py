@@ -193,7 +193,9 @@ def test_a_script_whose_only_run_crashed_fails() -> None:
 def test_a_new_function_counts_only_if_it_adds_work(count: int, moved: float, added: float) -> None:
     base = {"parse": 4, "check": 5, "write": 3, "log": 2}
     head = base | {"check": 5 - moved, "resolve": moved + added}
-    assert bool(GATE.exceeded(compared(computing("1", base, count), computing("2", head, count)))) is bool(added)
+    result = compared(computing("1", base, count), computing("2", head, count))
+    assert bool(GATE.exceeded(result)) is bool(added)
+    assert not any(finding["is_outside_calls"] for finding in result["findings"])
 
 
 @pytest.mark.parametrize("machine", [0.85, 1.2])
