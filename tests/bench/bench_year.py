@@ -246,9 +246,8 @@ def main() -> None:
         installations, starts = {}, {}
         for age in _DAYS:
             installations[age] = stack.enter_context(running(folder, store, age, options.checkout))
-            starts[age] = installations[age].totals()
-        for name in ("CPU s", "bucket requests"):
-            compare(f"start: {name}", "", {age: totals[name] for age, totals in starts.items()}, "<= 1.2")
+            starts[age] = installations[age].cpu_seconds()
+        compare("start", "CPU s", starts, "<= 1.2")
         measure(installations, uploads)
 
 

@@ -54,7 +54,8 @@ def update_rollups(bucket: Bucket, folders: Iterable[str]) -> tuple[str, ...]:
 
 def rollup_folder_of(folder: str) -> str:
     """Return the folder of a block's roll-up. The folder of a roll-up is returned as it is."""
-    return f"{rollups_folder(unescape_component(folder.partition('/')[0]))}/{folder.rpartition('/')[2]}"
+    tenant_folder, *_, ulid = folder.split("/")
+    return f"{rollups_folder(unescape_component(tenant_folder) or tenant_folder)}/{ulid}"
 
 
 def _recover(bucket: Bucket, folder: str) -> str:
