@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from django.conf import settings
 
-from ingest.adapters.alerting import finding_records
+from ingest.adapters.insights import finding_records
 from ingest.alerting.rules.alert_groups import AlertGroup
 from ingest.application.alert_groups import get_alert_groups
 from ingest.application.health_status import get_health_watch

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from ingest.adapters.alerting import destination_records, finding_records, incident_records
+from ingest.adapters.insights import destination_records, finding_records, incident_records
 from ingest.alerting.rules.silences import Silence, silence_of
 from ingest.application import receivers, silences
 from ingest.clock import unix_ms

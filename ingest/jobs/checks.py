@@ -12,9 +12,9 @@ from typing import Final
 import structlog
 from django.conf import settings
 
-from ingest.adapters.alerting import destination_records, finding_records, incident_records
-from ingest.adapters.alerting.check_metrics import observe_check
 from ingest.adapters.cluster.duty_records import record_success
+from ingest.adapters.insights import destination_records, finding_records, incident_records
+from ingest.adapters.insights.check_metrics import observe_check
 from ingest.adapters.read_path.priority import BackgroundReads, in_background
 from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState

@@ -10,9 +10,9 @@ import structlog
 from django.conf import settings
 from msgspec.structs import replace
 
-from ingest.adapters.alerting import destination_records, finding_records, incident_records
 from ingest.adapters.alerting.receiver_records import ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.insights import destination_records, finding_records, incident_records
 from ingest.alerting.rules.alerts import AlertState, LastNotification
 from ingest.alerting.rules.evaluation import RetryLaterError, RuleState
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications

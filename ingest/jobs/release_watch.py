@@ -6,10 +6,10 @@ import structlog
 from django.conf import settings
 from django.db import DatabaseError
 
-from ingest.adapters.alerting import release_outbox, verdict_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.catalogue.retention_preview import tenants_with_blocks
+from ingest.adapters.insights import release_outbox, verdict_records
 from ingest.application import receivers
 from ingest.clock import unix_ms
 from ingest.insights.releases.notification import Message, ReleaseWatch

@@ -8,10 +8,10 @@ from typing import Final
 import structlog
 from django.conf import settings
 
-from ingest.adapters.alerting.finding_records import stored_since
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
-from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.adapters.insights.finding_records import stored_since
+from ingest.adapters.insights.report_records import OrmLedger
 from ingest.application import receivers
 from ingest.application.reports import get_report, get_style
 from ingest.insights.reports.report import Report

@@ -8,7 +8,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class IncidentRecord(models.Model):
-    """An ongoing or past incident. Change rows through :mod:`ingest.adapters.alerting.incident_records`."""
+    """An ongoing or past incident. Change rows through :mod:`ingest.adapters.insights.incident_records`."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     key = models.CharField(max_length=16, help_text="The incident's id.")

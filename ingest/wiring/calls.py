@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.adapters.alerting.verdict_records import OrmVerdicts
+from ingest.adapters.insights.verdict_records import OrmVerdicts
 from ingest.clock import unix_ms
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.verdicts import ReleaseVerdicts

@@ -19,12 +19,12 @@ from django.core.files.storage import storages
 from ulid import ULID
 
 from ingest import models
-from ingest.adapters.alerting.incident_records import encode_incident
 from ingest.adapters.catalogue.bucket_metadata import write_deletions
 from ingest.adapters.catalogue.deletion_watermarks import position_of
 from ingest.adapters.catalogue.orm_catalogue import block_columns
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
+from ingest.adapters.insights.incident_records import encode_incident
 from ingest.insights.incidents.tracking import track
 from ingest.maintenance.compaction.rollups import rollups_folder
 from ingest.maintenance.retention.plan import BlockState

@@ -1,3 +1,1 @@
-"""Storage and delivery for rules, alerts, findings and reports: their tables, webhooks, and the Alertmanager
-processes.
-"""
+"""Storage and delivery for rules and alerts: their tables, receivers, and the Alertmanager processes."""

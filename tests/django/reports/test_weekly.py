@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from django.conf import settings as current
 
-from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.adapters.insights.report_records import OrmLedger
 from ingest.insights.reports.report import Report
 from ingest.insights.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
 from ingest.insights.service_stats.usage import Period

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 from django.test import Client
 
-from ingest.adapters.alerting import destination_records, finding_records, incident_records
-from ingest.adapters.alerting.earlier_findings import decode_incident, encode_incident
+from ingest.adapters.insights import destination_records, finding_records, incident_records
+from ingest.adapters.insights.earlier_findings import decode_incident, encode_incident
 from ingest.alerting.rules.notifier import Receiver
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.jobs import incidents

@@ -9,8 +9,8 @@ import pytest
 from django.test import Client
 from prometheus_client import REGISTRY
 
-from ingest.adapters.alerting import finding_records
-from ingest.adapters.alerting.check_metrics import observe_check
+from ingest.adapters.insights import finding_records
+from ingest.adapters.insights.check_metrics import observe_check
 from ingest.insights.findings.scope import CheckResult, ServiceInventory
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from ingest.adapters.alerting import destination_records, incident_records
+from ingest.adapters.insights import destination_records, incident_records
 from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.notifier import AlertOrigin, Receiver
 from ingest.alerting.rules.payloads import AGAIN_MS, for_webhook

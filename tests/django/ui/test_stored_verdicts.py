@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.adapters.alerting import verdict_records
+from ingest.adapters.insights import verdict_records
 from ingest.insights.findings.releases import judge_releases
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.models import VerdictRecord

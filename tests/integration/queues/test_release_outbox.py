@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import redis
 
-from ingest.adapters.alerting.outbox import LEASE_MS
-from ingest.adapters.alerting.release_outbox import UPGRADE_KEY, OrmReleaseOutbox, delete_expired
+from ingest.adapters.insights.outbox import LEASE_MS
+from ingest.adapters.insights.release_outbox import UPGRADE_KEY, OrmReleaseOutbox, delete_expired
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import LOOK_BACK_MS, WARM_UP_MS
 from ingest.models import ReleaseDelivery

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from ingest.adapters.alerting import finding_records, incident_records
+from ingest.adapters.insights import finding_records, incident_records
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.scope import CheckResult
 from ingest.insights.findings.state import CheckKey, CheckRow

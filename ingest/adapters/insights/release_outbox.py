@@ -15,8 +15,8 @@ import msgspec
 import redis
 from django.db.models import QuerySet
 
-from ingest.adapters.alerting import outbox
 from ingest.adapters.db.database import database
+from ingest.adapters.insights import outbox
 from ingest.adapters.redis.keys import NOTIFIED_PREFIX
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import WARM_UP_MS

@@ -14,8 +14,8 @@ import xxhash
 from django.db import transaction
 from django.db.models import Max
 
-from ingest.adapters.alerting.earlier_findings import rows_of_blob
 from ingest.adapters.db.database import database
+from ingest.adapters.insights.earlier_findings import rows_of_blob
 from ingest.insights.findings.checks import CHECKS, SERVICES, Check
 from ingest.insights.findings.findings import Dismissal, Finding
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges

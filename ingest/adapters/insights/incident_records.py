@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 from django.db.models import Q, QuerySet
 
-from ingest.adapters.alerting.earlier_findings import decode_incident, encode_incident
-from ingest.adapters.alerting.finding_records import tenant_lock
-from ingest.adapters.alerting.outbox import try_lease
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database
+from ingest.adapters.insights.earlier_findings import decode_incident, encode_incident
+from ingest.adapters.insights.finding_records import tenant_lock
+from ingest.adapters.insights.outbox import try_lease
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import States
 from ingest.insights.incidents.expiry import is_expired
