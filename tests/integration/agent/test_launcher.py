@@ -137,7 +137,7 @@ def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tm
     "arguments",
     [
         ["-m", "tokenize", __file__],
-        ["-c", "import dataclasses, inspect; print(dataclasses.inspect is inspect, type(inspect.__spec__.loader))"],
+        ["-c", "import dataclasses, inspect, pydoc; print(pydoc.inspect is inspect, type(inspect.__spec__.loader))"],
     ],
 )
 @pytest.mark.quick
