@@ -109,7 +109,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     charts, (running, workers) = reader.querier.both(
         lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
-    context = {
+    context: dict[str, Any] = {
         "charts": [*charts, *workers.get("charts", ())],
         "workers": workers.get("figures"),
         "running": running,
