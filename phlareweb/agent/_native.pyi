@@ -169,6 +169,9 @@ def observe_queries(
 def hook_allocators() -> bool:
     """Sample Python's allocators; return whether that works."""
 
+def disable_free_lists() -> bool:
+    """Make CPython allocate each dict, list, tuple and number, instead of reusing one; return whether it does."""
+
 def hook_c_allocator() -> None:
     """Sample ``malloc`` and its relatives in all libraries, after :func:`hook_allocators`. Raises OSError."""
 

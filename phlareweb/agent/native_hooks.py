@@ -108,6 +108,10 @@ def _hook_allocators(config: AgentConfig, import_hooks: ImportHooks) -> None:
     if not _native.hook_allocators():
         report_once("allocations are not profiled: Python's allocators cannot be hooked")
         return
+    if not _native.disable_free_lists():
+        report_once(
+            "the lines of leaked dicts, lists, tuples and numbers are uncertain: this Python reuses them unseen"
+        )
     import_hooks.register("numpy", hook_numpy)
     if config.native_memory:
         _hook_c_allocator()

@@ -1,9 +1,13 @@
 /* Samples the allocations of Python's three allocators, NumPy's and C's, and notices when a sampled block is freed.
  *
- * A block that grows counts only the added bytes, because `text += part` reallocates the whole string for each part.
+ * Invariant: the expected samples of a block add up to its size. A block that grows counts only the added bytes,
+ * because `text += part` reallocates the whole string for each part. If its previous size is unknown, it counts as
+ * freed and allocated again. Which of the two applies must not depend on whether the block has samples.
  */
 #include "memory.h"
 
+#include "blocks.h"
+#include "free_lists.h"
 #include "interposition.h"
 #include "stacks.h"
 
@@ -16,12 +20,14 @@
 #define MAX_DISTANCE ((int64_t)1 << 40)
 /* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
 #define SAMPLES_PER_DOUBLING 256
-#define BUCKET_BITS 16
-#define FILTER_BITS 5 /* select one of the 32 bits of a bucket's filter */
-#define MAX_BLOCKS (1 << 20)
+/* Blocks of this size are tracked even without a sample, so that their size is always known. */
+#define MIN_TRACKED_SIZE ((size_t)MIN_DISTANCE)
+/* Python's own allocator serves blocks up to this size from its pools, without calling another allocator. */
+#define MAX_POOLED_SIZE 512
+#define SIZE_CLASS_BYTES 8
 /* The sizes of recent blocks of at least MIN_CACHED_SIZE bytes are cached, for when they are reallocated. */
 #define SIZE_CACHE_BITS 12
-#define MIN_CACHED_SIZE 513
+#define MIN_CACHED_SIZE (MAX_POOLED_SIZE + 1)
 #define SIZE_BITS 32
 /* A block that shrinks by less than this fraction retains its size. */
 #define SHRINK_DIVISOR 64
@@ -46,35 +52,31 @@ struct numpy_handler {
     struct allocator allocator;
 };
 
-/* The sampled blocks that are in use: a hash table with chaining. Index 0 of `blocks` means none. */
-struct table {
-    /* A Bloom filter of each bucket's addresses. It is read without the lock, so that most frees cost one load. */
-    _Atomic uint32_t filters[1 << BUCKET_BITS];
-    uint32_t buckets[1 << BUCKET_BITS];
-    uint32_t used, unused; /* the highest index so far, and the head of the free list */
-    struct { void *address; size_t size; uint32_t next; } blocks[MAX_BLOCKS];
+/* The bytes until the next sample, and the mean with which they were drawn. All zeros make it start again. */
+struct countdown {
+    _Atomic int64_t remaining, distance;
 };
 
+struct budget {
+    _Atomic int64_t distance;
+    int samples; /* in this interval */
+};
+
+#define LOAD(variable) atomic_load_explicit(&(variable), memory_order_relaxed)
+#define STORE(variable, value) atomic_store_explicit(&(variable), value, memory_order_relaxed)
+
 static THREAD_LOCAL bool is_in_allocator;
-static THREAD_LOCAL struct { int64_t remaining, distance; } countdown;
-static _Atomic int64_t distance = MIN_DISTANCE;
-static int samples;
+static THREAD_LOCAL struct countdown thread_countdown;
+/* Objects have a countdown per size, which the GIL protects. The samples of a leak are then evenly spaced, instead of
+ * being left to chance among those of garbage with other sizes. */
+static struct countdown object_countdowns[MAX_POOLED_SIZE / SIZE_CLASS_BYTES];
+/* Large buffers can be allocated much faster than objects, and must not thin out their samples. */
+static struct budget object_budget = {.distance = MIN_DISTANCE}, other_budget = {.distance = MIN_DISTANCE};
 /* Set once every library calls the C hooks. A block whose `free` is not seen would look like a leak. */
 static atomic_bool samples_c_allocator;
-static struct table *table;
+static size_t max_pooled_size; /* 0 if PYTHONMALLOC or another tool has replaced the allocator */
 static _Atomic uint64_t cached_sizes[1 << SIZE_CACHE_BITS]; /* the low bits of the address, and the size */
 static struct allocator originals[PYTHON_DOMAINS + 1];
-
-static size_t bucket_of(void *address) { return hash_bits((uintptr_t)address, BUCKET_BITS); }
-
-static uint32_t filter_bit(void *address) {
-    return (uint32_t)1 << hash_bits((uintptr_t)address, BUCKET_BITS + FILTER_BITS) % (1 << FILTER_BITS);
-}
-
-static inline bool may_be_sampled(void *address) {
-    uint32_t filter = atomic_load_explicit(&table->filters[bucket_of(address)], memory_order_relaxed);
-    return filter && filter & filter_bit(address);
-}
 
 static void cache_size(void *address, size_t size) {
     uint64_t entry = size >> SIZE_BITS ? 0 : (uint64_t)address << SIZE_BITS | size;
@@ -87,123 +89,151 @@ static size_t cached_size(void *address) {
     return entry >> SIZE_BITS ? 0 : entry;
 }
 
+/* Returns the bytes from a random point of a long run to its next sample, so that short threads are sampled fairly.
+ * Such a point falls into an interval with a probability that is proportional to the interval's length. */
+static int64_t first_interval(int64_t mean) {
+    double longest = 1.5 * (double)mean, interval;
+    do interval = (double)jittered(mean);
+    while (interval < longest * random_fraction());
+    return (int64_t)(interval * random_fraction());
+}
+
+static inline struct budget *budget_of(const struct countdown *countdown) {
+    return countdown == &thread_countdown ? &other_budget : &object_budget;
+}
+
 /* Returns the bytes that an allocation represents, or 0 if it is not sampled. */
-static inline int64_t sampled_bytes(size_t size) {
-    int64_t mean = atomic_load_explicit(&distance, memory_order_relaxed), bytes = 0;
+static inline int64_t sampled_bytes(struct countdown *countdown, size_t size) {
+    int64_t mean = LOAD(budget_of(countdown)->distance), bytes = 0;
     if ((int64_t)size >= mean) return (int64_t)size;
-    /* A countdown starts at a random point, so that short threads are sampled fairly. */
-    if (countdown.distance != mean) countdown.remaining = (int64_t)((double)mean * random_fraction());
-    countdown.distance = mean;
-    for (countdown.remaining -= (int64_t)size; countdown.remaining < 0; bytes += mean)
-        countdown.remaining += jittered(mean);
+    int64_t remaining = LOAD(countdown->distance) == mean ? LOAD(countdown->remaining) : first_interval(mean);
+    for (remaining -= (int64_t)size; remaining < 0; bytes += mean) remaining += jittered(mean);
+    STORE(countdown->remaining, remaining);
+    STORE(countdown->distance, mean);
     return bytes;
+}
+
+static inline bool is_pooled_size(size_t size) { return size - 1 < max_pooled_size; }
+
+static inline struct countdown *object_countdown(size_t size) {
+    return is_pooled_size(size) ? &object_countdowns[(size - 1) / SIZE_CLASS_BYTES] : &thread_countdown;
+}
+
+/* The fast path, for nearly all objects. Returns false if the allocation needs more than the countdown. */
+static inline bool counts_down(size_t size) {
+    if (!is_pooled_size(size)) return false;
+    int64_t remaining = LOAD(object_countdown(size)->remaining) - (int64_t)size;
+    if (remaining >= 0) STORE(object_countdown(size)->remaining, remaining);
+    return remaining >= 0;
+}
+
+static void restart_countdown(struct countdown *countdown) {
+    STORE(countdown->remaining, 0);
+    STORE(countdown->distance, 0);
+}
+
+static void restart_object_countdowns(void) {
+    for (size_t size = SIZE_CLASS_BYTES; is_pooled_size(size); size += SIZE_CLASS_BYTES)
+        restart_countdown(object_countdown(size));
 }
 
 /* The next four need the lock. */
 
-static void link_block(uint32_t index, void *address, size_t size) {
-    table->blocks[index].address = address;
-    table->blocks[index].size = size;
-    table->blocks[index].next = table->buckets[bucket_of(address)];
-    table->buckets[bucket_of(address)] = index;
-    table->filters[bucket_of(address)] |= filter_bit(address);
+static void set_distance(struct budget *budget, int64_t mean) {
+    bool has_changed = atomic_exchange(&budget->distance, mean) != mean;
+    if (has_changed && budget == &object_budget) restart_object_countdowns(); /* the fast path would not notice */
 }
 
-/* Returns the block's index, or 0. Call this before the block is freed: another thread may then get its address. */
-static uint32_t unlink_block(void *address) {
-    uint32_t *first = &table->buckets[bucket_of(address)], *link = first;
-    while (*link && table->blocks[*link].address != address) link = &table->blocks[*link].next;
-    uint32_t index = *link, filter = 0;
-    if (!index) return 0;
-    *link = table->blocks[index].next;
-    for (uint32_t other = *first; other; other = table->blocks[other].next)
-        filter |= filter_bit(table->blocks[other].address);
-    table->filters[bucket_of(address)] = filter;
-    return index;
+static void count_sample(struct budget *budget) {
+    if (++budget->samples % SAMPLES_PER_DOUBLING == 0 && budget->distance < MAX_DISTANCE)
+        set_distance(budget, 2 * budget->distance);
 }
 
-static void log_shrink(uint32_t index, size_t size) {
-    struct event *event = log_append(EVENT_SHRINK, 0, 0);
+static void log_shrink(uint32_t index, size_t old_size, size_t size) {
+    struct event *event = block_table->blocks[index].has_samples ? log_append(EVENT_SHRINK, 0, 0) : NULL;
     if (!event) return;
     event->reference = index;
     event->value = (int64_t)size;
-    event->count = (int64_t)table->blocks[index].size;
+    event->count = (int64_t)old_size;
 }
 
-/* `index` is that of the block if it has been sampled before, or else 0. */
+/* `index` is that of the block if it is tracked already, or else 0. */
 static void log_allocation(PyThreadState *state, uint32_t index, void *address, size_t size, int64_t bytes) {
-    if (++samples % SAMPLES_PER_DOUBLING == 0 && distance < MAX_DISTANCE) distance = 2 * distance;
     struct event *event = log_stack(EVENT_ALLOCATION, current_tid(), state, READ_SAFELY);
     if (!event) return;
     event->value = bytes;
-    event->reference = index;
-    if (index) return;
-    event->count = round_randomly((double)bytes / (double)size);
-    if ((index = table->unused)) table->unused = table->blocks[index].next;
-    else if (table->used + 1 < MAX_BLOCKS) index = ++table->used;
-    if ((event->reference = index)) link_block(index, address, size);
+    event->reference = index = index ? index : add_block(address, size);
+    if (!index || !block_table->blocks[index].has_samples) event->count = round_randomly((double)bytes / (double)size);
+    if (index) block_table->blocks[index].has_samples = true;
 }
 
-static __attribute__((noinline)) void record_allocation(uint32_t index, void *address, size_t size, int64_t bytes) {
+/* Logs a sample of `bytes`, if any, and tracks the block if it is sampled or large. */
+static __attribute__((noinline)) void record_allocation(struct budget *budget, uint32_t index, void *address,
+                                                        size_t size, int64_t bytes) {
     int saved_errno = errno;
     PyThreadState *state = PyGILState_GetThisThreadState(); /* NULL in a library's own thread */
     if (log_lock_if_safe()) {
-        if (is_recording) log_allocation(state, index, address, size, bytes);
+        if (index && !is_block_at(index, address)) index = 0;
+        if (is_recording && !index && size >= MIN_TRACKED_SIZE) index = add_block(address, size);
+        if (is_recording && bytes) {
+            count_sample(budget);
+            log_allocation(state, index, address, size, bytes);
+        }
         log_unlock();
     }
     errno = saved_errno;
 }
 
-static inline void *allocated(void *address, size_t size) {
-    if (!address || !is_recording) return address;
-    if (size >= MIN_CACHED_SIZE) cache_size(address, size);
-    int64_t bytes = sampled_bytes(size);
-    if (bytes) record_allocation(0, address, size, bytes);
-    return address;
-}
-
-static void *resize(const struct allocator *allocator, void *context, void *block, size_t size) {
-    uint32_t index = 0, generation = log_generation;
-    if (may_be_sampled(block) && log_lock_if_safe()) {
-        index = unlink_block(block);
-        log_unlock();
-    }
-    size_t old_size = index ? table->blocks[index].size : cached_size(block);
-    void *result = allocator->realloc(context, block, size), *address = result ? result : block;
-    if (!result || (size < old_size && old_size - size < old_size / SHRINK_DIVISOR)) size = old_size;
-    if (index) {
-        log_lock();
-        if (generation != log_generation) index = 0; /* the table was reset meanwhile */
-        if (index && size < old_size) log_shrink(index, size);
-        if (index) link_block(index, address, size);
-        log_unlock();
-    }
-    cache_size(address, size);
-    int64_t bytes = size > old_size && is_recording ? sampled_bytes(size - old_size) : 0;
-    if (bytes) record_allocation(index, address, size, bytes);
-    return result;
-}
-
-static __attribute__((noinline)) void record_free(void *address) {
+static __attribute__((noinline)) void record_shrink(uint32_t index, void *address, size_t old_size, size_t size) {
     if (!log_lock_if_safe()) return;
-    uint32_t index = unlink_block(address);
-    if (index) {
-        log_shrink(index, 0);
-        table->blocks[index].next = table->unused;
-        table->unused = index;
+    if (is_block_at(index, address)) {
+        log_shrink(index, old_size, size);
+        if (!size) remove_block(index);
     }
     log_unlock();
 }
 
-static inline void forget(void *address) {
-    if (may_be_sampled(address)) record_free(address);
+/* Call this before the block is freed: another thread may then get its address. */
+static __attribute__((noinline)) void record_free(void *address) {
+    uint32_t index = find_block(address);
+    if (index) record_shrink(index, address, block_table->blocks[index].size, 0);
 }
 
-/* The previous size of a small block is unknown, so it is treated as freed and allocated again. */
+static inline void forget(void *address) {
+    if (may_be_tracked(address)) record_free(address);
+}
+
+static inline void *allocated_with(struct countdown *countdown, void *address, size_t size) {
+    if (!address || !is_recording) return address;
+    if (size >= MIN_CACHED_SIZE) cache_size(address, size);
+    int64_t bytes = sampled_bytes(countdown, size);
+    if (bytes || size >= MIN_TRACKED_SIZE) record_allocation(budget_of(countdown), 0, address, size, bytes);
+    return address;
+}
+
+static inline void *allocated(void *address, size_t size) { return allocated_with(&thread_countdown, address, size); }
+
 static void *reallocate(const struct allocator *allocator, void *context, void *block, size_t size) {
-    if (size >= 2 * MIN_CACHED_SIZE && block) return resize(allocator, context, block, size);
-    forget(block);
-    return allocated(allocator->realloc(context, block, size), size);
+    bool is_large = size >= 2 * MIN_CACHED_SIZE; /* a smaller block may have been too small for the cache */
+    uint32_t index = find_block(block);
+    size_t old_size = index ? block_table->blocks[index].size : 0;
+    if (old_size < MIN_TRACKED_SIZE) old_size = is_large ? cached_size(block) : 0;
+    bool keeps_samples = is_large && old_size;
+    if (index && !keeps_samples) record_free(block);
+    if (index && !(keeps_samples && hide_block(index, block))) index = 0;
+
+    void *result = allocator->realloc(context, block, size), *address = result ? result : block;
+    if (!keeps_samples) return allocated(result, size);
+
+    if (!result || (size < old_size && old_size - size < old_size / SHRINK_DIVISOR)) size = old_size;
+    if (index && !show_block(index, block, address)) index = 0;
+    if (index) STORE(block_table->blocks[index].size, size);
+    if (index && size < old_size) record_shrink(index, address, old_size, size);
+    cache_size(address, size);
+    if (!is_recording) return result;
+    int64_t bytes = size > old_size ? sampled_bytes(&thread_countdown, size - old_size) : 0;
+    if (bytes || (!index && size >= MIN_TRACKED_SIZE)) record_allocation(&other_budget, index, address, size, bytes);
+    return result;
 }
 
 /* One allocator calls another for large blocks. Only the outer call counts. */
@@ -215,25 +245,49 @@ static void *reallocate(const struct allocator *allocator, void *context, void *
     return result
 #define ALLOCATE(call, size) OUTERMOST(call, allocated(call, size))
 
-/* The hooks keep the original's context, so a thread that allocates while they are installed sees a valid pair. */
-#define HOOKS(n)                                                                                                       \
-    static void *malloc_##n(void *context, size_t size) { ALLOCATE(originals[n].malloc(context, size), size); }        \
-    static void *calloc_##n(void *context, size_t count, size_t size) {                                                \
-        ALLOCATE(originals[n].calloc(context, count, size), count * size);                                             \
-    }                                                                                                                  \
-    static void *realloc_##n(void *context, void *block, size_t size) {                                                \
-        OUTERMOST(originals[n].realloc(context, block, size), reallocate(&originals[n], context, block, size));        \
+/* The hooks keep the original's context, so a thread that allocates while they are installed sees a valid pair. The
+ * slow paths are separate functions, so that the fast paths save no registers. */
+#define HOOKS(n)                                                                                                \
+    static void *calloc_##n(void *context, size_t count, size_t size) {                                         \
+        ALLOCATE(originals[n].calloc(context, count, size), count * size);                                      \
+    }                                                                                                           \
+    static void *realloc_##n(void *context, void *block, size_t size) {                                         \
+        OUTERMOST(originals[n].realloc(context, block, size), reallocate(&originals[n], context, block, size)); \
     }
-#define PYTHON_HOOKS(n)                                \
-    HOOKS(n)                                           \
-    static void free_##n(void *context, void *block) { \
-        forget(block);                                 \
-        originals[n].free(context, block);             \
+#define PYTHON_HOOKS(n)                                                                  \
+    HOOKS(n)                                                                             \
+    static __attribute__((noinline)) void free_tracked_##n(void *context, void *block) { \
+        record_free(block);                                                              \
+        originals[n].free(context, block);                                               \
+    }                                                                                    \
+    static void free_##n(void *context, void *block) {                                   \
+        if (may_be_tracked(block)) free_tracked_##n(context, block);                     \
+        else originals[n].free(context, block);                                          \
     }
 PYTHON_HOOKS(0)
 PYTHON_HOOKS(1)
 PYTHON_HOOKS(2)
 HOOKS(3)
+
+static void *malloc_0(void *context, size_t size) { ALLOCATE(originals[0].malloc(context, size), size); }
+
+static void *malloc_3(void *context, size_t size) { ALLOCATE(originals[3].malloc(context, size), size); }
+
+static __attribute__((noinline)) void *malloc_with_gil(void *context, size_t size, const struct allocator *allocator) {
+    if (*free_dict_key_count && allocator == &originals[2]) drain_dict_keys();
+    OUTERMOST(allocator->malloc(context, size),
+              allocated_with(object_countdown(size), allocator->malloc(context, size), size));
+}
+
+static void *malloc_1(void *context, size_t size) {
+    return counts_down(size) ? originals[1].malloc(context, size) : malloc_with_gil(context, size, &originals[1]);
+}
+
+/* A dict is allocated before its keys, so draining here keeps it from reusing the keys of another dict. */
+static void *malloc_2(void *context, size_t size) {
+    bool is_fast = !*free_dict_key_count && counts_down(size);
+    return is_fast ? originals[2].malloc(context, size) : malloc_with_gil(context, size, &originals[2]);
+}
 
 static void free_3(void *context, void *block, size_t size) {
     forget(block);
@@ -244,12 +298,18 @@ static void free_3(void *context, void *block, size_t size) {
     (struct allocator){originals[n].context, malloc_##n, calloc_##n, realloc_##n, \
                        (void (*)(void *, void *))(void (*)(void))free_##n}
 
+/* Debug hooks and tracemalloc have a context, and PYTHONMALLOC=malloc uses the raw allocator for objects. */
+static bool is_pooled(const struct allocator *allocator) {
+    return !allocator->context && allocator->malloc != originals[0].malloc;
+}
+
 bool hook_python_allocators(void) {
     void (*get)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_GetAllocator");
     void (*set)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_SetAllocator");
-    if (table) return true;
-    if (!get || !set || !(table = map_zeroed(sizeof *table))) return false;
+    if (block_table) return true;
+    if (!get || !set || !blocks_open()) return false;
     for (int domain = 0; domain < PYTHON_DOMAINS; domain++) get(domain, &originals[domain]);
+    if (is_pooled(&originals[1]) && is_pooled(&originals[2])) max_pooled_size = MAX_POOLED_SIZE;
     set(0, &HOOKED(0));
     set(1, &HOOKED(1));
     set(2, &HOOKED(2));
@@ -259,7 +319,7 @@ bool hook_python_allocators(void) {
 /* PyDataMem_SetHandler would affect only the current context, so the default handler itself is changed. */
 bool hook_numpy_allocator(PyObject *api_capsule) {
     if (originals[3].malloc) return true;
-    PyObject ***api = table ? PyCapsule_GetPointer(api_capsule, NULL) : NULL;
+    PyObject ***api = block_table ? PyCapsule_GetPointer(api_capsule, NULL) : NULL;
     struct numpy_handler *handler = api ? PyCapsule_GetPointer(*api[NUMPY_DEFAULT_HANDLER], "mem_handler") : NULL;
     if (!handler || handler->version != 1) return false;
     originals[3] = handler->allocator;
@@ -315,7 +375,7 @@ static int c_posix_memalign(void **block, size_t alignment, size_t size) {
 
 static void *call_c_realloc(void *Py_UNUSED(context), void *block, size_t size) {
     void *result = c_allocator.realloc(block, size);
-    return reused(result); /* `reallocate` has unlinked `block`, and has read its size */
+    return reused(result); /* `reallocate` has hidden or removed `block`, and has read its size */
 }
 
 static void *c_realloc(void *block, size_t size) {
@@ -338,7 +398,7 @@ bool hook_c_allocator(void) {
     };
     static bool has_tried;
     static int error = EINVAL;
-    if (table && !has_tried) {
+    if (block_table && !has_tried) {
         has_tried = true;
         samples_c_allocator = interpose(interposers);
         error = errno;
@@ -348,13 +408,17 @@ bool hook_c_allocator(void) {
 }
 
 void memory_reset(void) {
-    if (table) reset_to_zero(table, sizeof *table);
-    countdown.distance = 0;
+    blocks_reset();
+    /* Forks would otherwise all sample the same allocations. */
+    restart_countdown(&thread_countdown);
+    restart_object_countdowns();
 }
 
 void renew_allocation_budget(void) {
-    samples = 0;
-    distance = samples_c_allocator ? MIN_DISTANCE_WITH_C : MIN_DISTANCE;
+    int64_t mean = samples_c_allocator ? MIN_DISTANCE_WITH_C : MIN_DISTANCE;
+    object_budget.samples = other_budget.samples = 0;
+    set_distance(&object_budget, mean);
+    set_distance(&other_budget, mean);
 }
 
 static struct {

@@ -7,6 +7,7 @@
 #include "drivers.h"
 #include "exceptions.h"
 #include "exits.h"
+#include "free_lists.h"
 #include "locks.h"
 #include "memory.h"
 #include "pprof.h"
@@ -330,6 +331,8 @@ FUNCTION(observe_queries) {
 
 FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
 
+FUNCTION(disable_free_lists) { return PyBool_FromLong(disable_free_lists()); }
+
 FUNCTION(hook_c_allocator) { return none_or_os_error(hook_c_allocator()); }
 
 FUNCTION(hook_numpy) {
@@ -342,6 +345,7 @@ FUNCTION(on_collection) {
     PyObject *phase, *details;
     if (!PyArg_ParseTuple(arguments, "UO", &phase, &details)) return NULL;
     collecting_state = PyUnicode_CompareWithASCIIString(phase, "start") == 0 ? PyThreadState_Get() : NULL;
+    keep_free_lists_disabled();
     return Py_NewRef(Py_None);
 }
 
@@ -390,6 +394,7 @@ static PyMethodDef methods[] = {
     METHOD(hook_locks, METH_VARARGS),
     METHOD(observe_queries, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),
+    METHOD(disable_free_lists, METH_NOARGS),
     METHOD(hook_c_allocator, METH_NOARGS),
     METHOD(hook_numpy, METH_O),
     METHOD(on_collection, METH_VARARGS),
