@@ -53,7 +53,7 @@ class ProcessProfiler:
         self.call_site: Callable[[], object] = self._uncounted.call_site
         self._pending: list[Callable[[], None]] = []
         self._locks: dict[int, Any] = {}
-        self._server_errors: dict[int, Stack] = {}  #: by pid
+        self._fatal_errors: dict[int, Stack] = {}  #: by pid
         self._attempted_pid = 0  #: the process in which a start was last attempted
         self._has_started = False
         self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
@@ -157,7 +157,11 @@ class ProcessProfiler:
     def note_server_error(self, error: BaseException) -> None:
         """Note an exception that a server is about to catch, log and turn into an exit status."""
         self._channel.server_pid = os.getpid()
-        self._server_errors.setdefault(os.getpid(), _exception_stack(error))
+        self.note_fatal_error(error)
+
+    def note_fatal_error(self, error: BaseException) -> None:
+        """Note an exception that ends this process, although a library catches it."""
+        self._fatal_errors.setdefault(os.getpid(), _exception_stack(error))
 
     def _exit(self, status: int | None = None) -> None:
         """Send the last samples and, if it can be known, the exit status to the uploader.
@@ -167,7 +171,7 @@ class ProcessProfiler:
         with suppress(KeyboardInterrupt):
             send_later = self._recorder.send_exit_status if self._recorder and self.is_running else None
             self._stop_recorder()
-            exception = self._server_errors.get(os.getpid(), ())
+            exception = self._fatal_errors.get(os.getpid(), ())
             if status is None and (error := _uncaught_exception()) is not None:
                 status = -_signal.SIGINT if isinstance(error, KeyboardInterrupt) else 1
                 exception = exception or _exception_stack(error)

@@ -45,17 +45,20 @@ class Ending(NamedTuple):
         """Whether the process ended because it was asked to."""
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
 
-    def is_death(self, is_server: bool, running: Sequence[RunningCall]) -> bool:
-        """Return whether the end was neither intended nor the ordinary result of a command."""
+    def is_death(self, fails_as_death: bool, running: Sequence[RunningCall]) -> bool:
+        """Return whether the end was neither intended nor the ordinary result of a command.
+
+        ``fails_as_death`` says whether an exception or a failing exit status is a death for this process.
+        """
         if self.is_out_of_memory or self.is_timed_out:
             return True
         if self.status is None and self.exception:
-            return is_server
+            return fails_as_death
         if self.status is None:  # an idle worker that was stopped looks like one that was killed
             return not self.is_announced and any(STREAM_KIND not in call.labels for call in running)
         if self.status < 0:
             return not self.was_stopped
-        return is_server and self.status not in _ORDERLY_WORKER_STATUSES
+        return fails_as_death and self.status not in _ORDERLY_WORKER_STATUSES
 
     def failure(self, stack: Stack) -> Stack:
         """Return the stack of the failure of a call that was at ``stack``."""

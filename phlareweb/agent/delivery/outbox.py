@@ -207,7 +207,10 @@ class Outbox:
         self.close_log(process, failures)
         last = LastStacks() if log is None else log.last_stacks(running)
         events: SamplesBySchema = {}
-        if ending.is_death(process.is_server(now_ns), calls):
+        for child in self._processes if process.is_run else ():  # their calls would show that it is no run
+            if child.run is process.run and child.log is not None:
+                self.add(child, child.log.take(is_flush=True))
+        if ending.is_death(process.fails_as_death(ending, now_ns), calls):
             # A worker that is timed out may unwind its call before it exits.
             events[schemas.DEATHS] = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
             process.root.worker_death_ns = now_ns
@@ -215,14 +218,9 @@ class Outbox:
                 self.add_stop(process.root)
         elif not (ending.is_death(True, calls) or process.is_stopping):
             self.add_stop(process)
-        if (run := process.run) is not None and run.pid == process.message.pid and run.is_open:
-            for child in self._processes:
-                if child.run is run and child.log is not None:
-                    self.add(child, child.log.take(is_flush=True))
-            if run.is_open:
-                events |= run.profiles(
-                    ending, () if ending.is_announced else likely_cause(ending, calls, last)[0], now_ns
-                )
+        if process.run is not None and process.is_run:
+            last_stack = () if ending.is_announced else likely_cause(ending, calls, last)[0]
+            events |= process.run.profiles(ending, last_stack, now_ns)
         self._add_stamped(process, _profiles(events, now_ns, now_ns))
 
     def add_stop(self, process: ProfiledProcess) -> None:

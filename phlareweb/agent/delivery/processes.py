@@ -88,10 +88,24 @@ class ProfiledProcess:
         """The first process of its program, such as a server's master."""
         return self if self.ancestor is None or self.ancestor.is_removed else self.ancestor
 
-    def is_server(self, now_ns: int) -> bool:
-        """Return whether a failing exit status is a death. A master that gives up after a worker's death adds none."""
+    @property
+    def is_run(self) -> bool:
+        """Whether it is the first process of a run, and will be counted as that when it ends."""
+        return self.run is not None and self.run.is_open and self.run.pid == self.message.pid
+
+    def fails_as_death(self, ending: Ending, now_ns: int) -> bool:
+        """Return whether a failing exit status is a death, so that a crash is either a death or a failed run.
+
+        A master that gives up after a worker's death adds none. A child's exit status alone is a result for its parent.
+        """
+        if self.has_served_calls:
+            return True
         follows_worker = self.worker_death_ns is not None and now_ns - self.worker_death_ns < _MASTER_EXIT_NS
-        return self.has_served_calls or (self.message.is_server and not follows_worker)
+        if self.message.is_server:
+            return not follows_worker
+        if ending.exception:
+            return not self.is_run
+        return self.run is not None and self.run.has_port and self.run.pid == self.message.pid and not follows_worker
 
     def running_calls(self) -> list[RunningCall]:
         """Return the calls that are running, with their latest stacks."""
@@ -224,6 +238,7 @@ class ProcessTable:
             if now_ns >= process.next_port_search_ns:
                 process.next_port_search_ns = now_ns + min((now_ns - process.first_seen_ns) // 10, _MAX_PORT_SEARCH_NS)
                 if listens_on_tcp(process.message.pid):
+                    run.has_port = True
                     run.close()
 
     def snapshots(self, wanted: list[ProfiledProcess]) -> Iterator[tuple[ProfiledProcess, list[ProcessProfile]]]:

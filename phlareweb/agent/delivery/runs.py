@@ -26,6 +26,7 @@ class Run:
         """``start_ns`` is monotonic."""
         self.name, self.pid, self.start_ns = name, pid, start_ns
         self.is_open = True  #: False once it has ended, or has turned out to be a server
+        self.has_port = False  #: it counts as a server because one of its processes listens
         self.peak_bytes = 0
         self._costs = Backlog()
 

@@ -8,6 +8,7 @@ from functools import partial
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.integrations import (
     aiohttp,
+    child_processes,
     clients,
     connections,
     django,
@@ -43,6 +44,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
 
     for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates, workers):
         register(integration.HOOKS)
+    register(child_processes.HOOKS)
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
         register(integration.HOOKS, statements)

@@ -142,6 +142,45 @@ def test_a_worker_that_calls_sys_exit_with_an_error_is_a_death(receiver: Profile
     assert leaves(receiver, "deaths") == ["exit status 1"]
 
 
+#: What a program may do before it crashes. None of it may hide the crash.
+ROLES = {
+    "script": "END",
+    "listens": "import socket; port = socket.create_server(('127.0.0.1', 0)); wait_for_uploads(); END",
+    "has served": "serve(); END",
+    "its child has served": "os.fork() or (serve(), os._exit(0)); os.wait(); END",
+    "fork": "os.fork() or END; os.wait()",
+    "subprocess": "subprocess.run([sys.executable, '-c', 'import os; ' + 'END'])",
+    **{
+        f"multiprocessing with {method}": f"import multiprocessing as mp; child = mp.get_context('{method}').Process("
+        "target=exec, args=['import os; END']); child.start(); child.join()"
+        for method in ("fork", "spawn")
+    },
+}
+#: The uploader searches for ports once per second.
+WAITING = "def wait_for_uploads(): agent.flush(); time.sleep(2.5); agent.flush()\n"
+
+
+@pytest.mark.parametrize(("end", "frame"), [("{}[1]", "KeyError"), ("os.abort()", "signal SIGABRT")])
+@pytest.mark.parametrize("role", ROLES)
+def test_every_crash_is_a_failed_run_or_a_death(receiver: ProfileReceiver, role: str, end: str, frame: str) -> None:
+    run([*receiver.phlare_run(), *python(WAITING + ROLES[role].replace("END", end))])
+
+    def shown() -> int:
+        return receiver.total("deaths", frame) + receiver.total("failures", frame)
+
+    wait_for(shown, 60, "the crash arrives")
+    assert shown() == 1
+    assert receiver.total("deaths") <= 1
+
+
+def test_the_exit_status_of_a_child_is_no_death(receiver: ProfileReceiver) -> None:
+    code = "import multiprocessing as mp; child = mp.Process(target=sys.exit, args=[3]); child.start(); child.join()"
+    receiver.profile(python(code))
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    assert receiver.select("deaths") == []
+
+
 def test_a_run_has_the_costs_of_all_its_processes(receiver: ProfileReceiver) -> None:
     code = f"""
 began = time.time_ns()
