@@ -4,6 +4,9 @@ The totals are therefore exact, however few samples there are. Samples only dete
 
 A *meter* (``native/calls.c``) measures the CPU time that a thread spends on one route or task. The time of each meter
 is divided among the samples that were taken while that meter was running, by the rules of ``estimator.py``.
+
+Time outside meters waits for its thread's next sample. In a mostly idle thread that could take minutes, so the time of
+such *sparse* threads is pooled by name, and follows the rules of a meter. It is then reported with the next upload.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from collections.abc import Container, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from phlareweb.agent.decoding.budget import MAX_OTHER_PERIOD_NS
 from phlareweb.agent.decoding.estimator import (
     DENSE_SAMPLES,
     MAX_DELAY_NS,
@@ -23,7 +27,7 @@ from phlareweb.agent.decoding.estimator import (
     is_dense,
     total_weight,
 )
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, Stack
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, Stack, without_span
 from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import BETWEEN_SAMPLES, NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
 
@@ -33,6 +37,10 @@ UNKNOWN_THREADS = 0
 SHORT_THREAD_NS = 20_000_000
 #: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
 MAX_UNSAMPLED_NS = 200_000_000
+#: A thread is sparse once its time has waited for a sample in this many intervals.
+MAX_WAITS = 3
+#: Less time of sparse threads waits for a later upload, so that an idle process need not send a CPU profile with each.
+MIN_SPARSE_NS = 2_000_000
 #: A thread that has waited this long is less likely to be the caller than one that ran recently.
 _LONG_IDLE_NS = 1_000_000_000
 _UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
@@ -89,6 +97,27 @@ class _Account:
         self.unreported_ns = 0
         self.total_ns = 0
         self.has_ended = False
+        self.waits = 0  #: the consecutive intervals in which ``unreported_ns`` had no sample
+        self.is_sparse = False
+        self.unsampled_ns = 0  #: handed to the pool of sparse threads since the last sample
+
+    def joins_pool(self) -> bool:
+        """End an interval, and return whether its time and samples belong to the pool of sparse threads."""
+        self.waits = self.waits + 1 if self.unreported_ns and not self.sampled else 0
+        self.is_sparse = self.is_sparse or self.waits >= MAX_WAITS
+        self.unsampled_ns = 0 if self.sampled else self.unsampled_ns
+        # With more time, it either has enough samples of its own, or cannot be sampled.
+        return self.is_sparse and self.unsampled_ns + self.unreported_ns < MAX_UNSAMPLED_NS
+
+    def move_to(self, pool: _MeterAccount) -> None:
+        """Hand the unreported time and the samples to the pool of sparse threads."""
+        for key, (weight_ns, count) in self.sampled.items():
+            add_sample(pool.sampled, key, weight_ns, count)
+            pool.calls[without_span(key[1])] += weight_ns
+        pool.time_ns += self.unreported_ns
+        pool.period_ns = MAX_OTHER_PERIOD_NS
+        self.unsampled_ns += 0 if self.sampled else self.unreported_ns
+        self.sampled, self.unreported_ns = {}, 0
 
     def settle(self, samples: Samples, name: str | None, is_due: bool) -> None:
         """Divide the unreported CPU time among the sampled stacks, and add the result to ``samples``.
@@ -191,7 +220,9 @@ class CpuAttribution:
         if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:
             unknown.settle(samples, None, is_due=True)
         for thread, account in list(self._threads.items()):
-            if account.has_ended and account.total_ns < SHORT_THREAD_NS:
+            if thread in self._names and account.joins_pool():
+                account.move_to(self._meter_account(thread, ()))
+            elif account.has_ended and account.total_ns < SHORT_THREAD_NS:
                 pool = self._short_threads[self._names.get(thread)]
                 for key, values in account.sampled.items():
                     add_sample(pool.sampled, key, *values)
@@ -211,7 +242,7 @@ class CpuAttribution:
         """
         for (meter, _), account in self._meters.items():
             account.queue.expire(now_ns - MAX_DELAY_NS, surplus)
-            is_due = due is None or meter in due or account.time_ns >= MAX_UNSAMPLED_NS
+            is_due = due is None or meter in due or account.time_ns >= (MAX_UNSAMPLED_NS if meter else MIN_SPARSE_NS)
             if account.sampled or (account.time_ns and is_due):
                 account.settle(profile, now_ns)
             if due is None:

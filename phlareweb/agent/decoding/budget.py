@@ -21,8 +21,8 @@ _MIN_CPU_SHARE, _MAX_CPU_SHARE = 1 / 3, 2 / 3
 #: So that a quiet handler has enough stacks within minutes.
 MIN_STACKS_PER_UPLOAD = 4
 MAX_CPU_PERIOD_NS, MAX_WALL_PERIOD_NS = 100_000_000, 500_000_000
-#: Time outside calls is reported only with its next sample, so that must not take long.
-_MAX_OTHER_PERIOD_NS = 50_000_000
+#: Outside calls. A thread that works for several periods without a sample counts as one that cannot be sampled.
+MAX_OTHER_PERIOD_NS = 50_000_000
 #: The uploads that show the usual duration of a handler, and those that show its load.
 _HISTORY_UPLOADS, _RECENT_UPLOADS = 18, 3
 #: The usual duration of a handler with fewer calls in the history is not known.
@@ -109,7 +109,7 @@ class StackBudget:
             for name in (handler, *_provisional_names(handler)):
                 plans[name] = _densest(plans.get(name, plan), plan if slow_after_ns else FULL_RATE)
         thinned = {name: plan for name, plan in plans.items() if plan.wall_period_ns or plan.cpu_period_ns}
-        return SamplingPlan(min(cpu_periods.get(NO_HANDLER, 0), _MAX_OTHER_PERIOD_NS), thinned)
+        return SamplingPlan(min(cpu_periods.get(NO_HANDLER, 0), MAX_OTHER_PERIOD_NS), thinned)
 
     def _slow_after_ns(self, handler: LabelPairs) -> int:
         """Return the age from which a call is unusual. It is 0 for a rare handler, and for one that has slowed down."""

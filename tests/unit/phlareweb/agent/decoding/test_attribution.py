@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
+
+import pytest
 
 from phlareweb.agent.decoding.attribution import (
     MAX_UNSAMPLED_NS,
+    MAX_WAITS,
+    MIN_SPARSE_NS,
     UNKNOWN_THREADS,
     CallerFinder,
     CallerState,
@@ -139,6 +144,39 @@ def test_the_total_is_exact_for_any_order_of_events() -> None:
             reported += sum(values[0] for values in settled(cpu, None if step == 4999 else [meter], step)[0].values())
 
     assert reported == counted
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_mostly_idle_threads_report_their_time_soon_and_their_samples_in_full(seed: int) -> None:
+    rng, cpu, period_ns = random.Random(seed), CpuAttribution(NAMES, 10 * MS), 50 * MS
+    threads, used, weight_ns, shown = range(1, rng.randint(5, 60)), [], 0, Counter()
+    for second in range(1, 301):
+        used.append(0)
+        for thread in rng.sample(threads, 3):
+            cpu.add_time(thread, cpu_ns := rng.randrange(MS))
+            used[-1] += cpu_ns
+            if second > 100 and rng.random() < cpu_ns / period_ns:  # by then, all threads are sparse
+                cpu.add_sample(thread, key("accept"), period_ns)
+                weight_ns += period_ns
+        shown.update(milliseconds(cpu.take(is_last=second == 300)))
+        if second % 10 == 0:
+            profile, surplus = settled(cpu, None if second == 300 else [], second)
+            shown.update(milliseconds(profile))
+            shown["surplus"] += milliseconds(surplus).get("accept", 0)
+            reported_ns = (shown.total() - shown["surplus"]) * MS
+            assert reported_ns >= sum(used[:-MAX_WAITS]) - MIN_SPARSE_NS - 1
+
+    assert shown["[not sampled]"] == 0
+    assert shown["accept"] + shown["surplus"] == pytest.approx(weight_ns / MS)
+
+
+def test_a_sparse_thread_that_is_never_sampled_ends_up_as_not_sampled() -> None:
+    cpu, shown = CpuAttribution(NAMES, 10 * MS), Counter()
+    for _ in range(100):
+        cpu.add_time(1, 10 * MS)
+        shown.update(milliseconds(cpu.take(is_last=False)) | milliseconds(settled(cpu, [])[0]))
+
+    assert shown["[not sampled];[between samples]"] <= MAX_UNSAMPLED_NS / MS < shown["[not sampled]"]
 
 
 def callers(finder: CallerFinder, *candidates: PossibleCaller) -> list[str]:
