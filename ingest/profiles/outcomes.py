@@ -102,6 +102,7 @@ _FEWER_ERRORS_FACTOR: Final = 10
 TASK_REVOKED: Final = "revoked"
 TASK_UNKNOWN: Final = "unknown"
 _DUE_EVENT: Final = re.compile(r"due in ([0-9]{1,4}) min")
+_HELD_EVENT: Final = re.compile(r"held for ([0-9]{1,4}) min")
 
 
 class StatusClass(StrEnum):
@@ -202,6 +203,12 @@ def parse_task_event(frame: str) -> tuple[tuple[str, str], str]:
 def delay_minutes(event: str) -> int | None:
     """Return after how many minutes a task becomes due, or None for another event."""
     match = _DUE_EVENT.fullmatch(event)
+    return int(match[1]) if match else None
+
+
+def held_minutes(event: str) -> int | None:
+    """Like :func:`delay_minutes`, for a task that one of its workers sends again when it is due, as in Dramatiq."""
+    match = _HELD_EVENT.fullmatch(event)
     return int(match[1]) if match else None
 
 

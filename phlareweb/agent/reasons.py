@@ -14,6 +14,8 @@ from typing import Any
 
 from phlareweb.agent.errors import is_at_raise
 
+POSTGRESQL_PORT = 5432
+
 _MAX_CHAIN = 10
 _RESOLVER_ERRORS = ("EAI_AGAIN", "EAI_FAIL", "EAI_NODATA", "EAI_NONAME")
 #: OpenSSL's most common verification errors, without ``X509_V_ERR_``. Others are sent as numbers.
@@ -70,6 +72,17 @@ def reason_of(error: BaseException | None) -> str:
     return reason
 
 
+def libpq_reason_at(error: BaseException, host: str, port: int) -> str:
+    """Return why one of several servers could not be connected to, or "" if the error does not say so.
+
+    The message has a line for each server that was tried. Only that of a failed lookup lacks the port.
+    """
+    ports = f"{port}|None|'" if port == POSTGRESQL_PORT else port  # psycopg does not write the default
+    mention = rf"""["']{re.escape(host)}["'](?:.*\bport:? '?(?:{ports})[', ]|(?!.*\bport\b))"""
+    lines = [line for line in _libpq_message(error).splitlines() if re.search(mention, line)]
+    return next(filter(None, map(_of_libpq_message, lines)), "")
+
+
 def _field(error: BaseException, name: str) -> Any:
     """Read an attribute of ``BaseException``, which a subclass may have replaced with a property."""
     return vars(BaseException)[name].__get__(error)
@@ -122,7 +135,14 @@ def _of_http(error: Any) -> str:
 def _of_postgresql(error: Any) -> str:
     if type(state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)) is str:
         return f"SQLSTATE {state}" if re.fullmatch("[0-9A-Z]{5}", state) else ""
-    message = _message(error) if type(error).__name__ in ("OperationalError", "ConnectionTimeout") else ""
+    return _of_libpq_message(_libpq_message(error))
+
+
+def _libpq_message(error: BaseException) -> str:
+    return _message(error) if type(error).__name__ in ("OperationalError", "ConnectionTimeout") else ""
+
+
+def _of_libpq_message(message: str) -> str:
     return next((reason for phrase, reason in _LIBPQ_PHRASES.items() if phrase in message), "")
 
 

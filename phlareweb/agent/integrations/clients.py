@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from phlareweb.agent.integrations.destinations import (
+    CLUSTER,
     ERROR,
     UNNAMED_HOST,
     Destinations,
@@ -28,8 +29,6 @@ from phlareweb.agent.wrapping import wrap
 _DEFAULT_PORTS = {b"http": 80, b"https": 443, b"ws": 80, b"wss": 443}
 #: The subjects of clients whose methods call each other on different objects.
 _AIOHTTP, _REDIS = "aiohttp", "redis"
-#: The address of a Redis Cluster as a whole.
-_CLUSTER = "[cluster]"
 
 
 def _name_of_connection(connection: Any) -> str:
@@ -166,7 +165,7 @@ def _redis_address(client: Any) -> str:
 
 def _cluster_address(nodes: list[str], status: str) -> str:
     """Return the node that a command's status is about. Healthy nodes, too, report that the cluster is down."""
-    return nodes[0] if len(set(nodes)) == 1 and status != "Redis CLUSTERDOWN" else _CLUSTER
+    return nodes[0] if len(set(nodes)) == 1 and status != "Redis CLUSTERDOWN" else CLUSTER
 
 
 def _hook_redis(
@@ -182,7 +181,7 @@ def _hook_redis(
     def classify_pipeline(timing: Timing, replies: Any, error: BaseException | None) -> Outcome:
         if replies == []:  # an empty pipeline does not connect
             return False
-        address = _CLUSTER if is_cluster else _redis_address(timing.detail)
+        address = CLUSTER if is_cluster else _redis_address(timing.detail)
         timing.outcome = outcome_at("redis", address, status_of_error(error))
         return destinations.call("redis PIPELINE", error is not None)
 

@@ -1,6 +1,7 @@
 """Finds the server of each database connection, and counts the attempts to connect that fail.
 
-The address is the one that the program asked for, so that failed attempts and queries have the same one.
+The address is the one that the program asked for, so that failed attempts and queries have the same one. If it
+asked for any of several servers, a status counts only for the server that is known to have caused it.
 """
 
 from __future__ import annotations
@@ -12,12 +13,15 @@ from weakref import ProxyType
 
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.errors import suppress_own
-from phlareweb.agent.integrations.destinations import UNNAMED_HOST, host_name, outcome_at, status_of_error
+from phlareweb.agent.integrations.destinations import CLUSTER, UNNAMED_HOST, host_name, outcome_at, status_of_error
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import ONLY_OUTCOME
+from phlareweb.agent.reasons import POSTGRESQL_PORT, libpq_reason_at
 from phlareweb.agent.schemas import OK
 from phlareweb.agent.weak import WeakIdentityMap
 from phlareweb.agent.wrapping import Scope, wrap
+
+HostAndPort = tuple[str, int]
 
 #: By connection: its system, its address, and the outcome of a successful query.
 _servers: WeakIdentityMap[tuple[str, str, str]] = WeakIdentityMap()
@@ -45,36 +49,70 @@ class _ConnectionAttempt(Scope):
         self._profiler, self._system, self._address, self._connection = profiler, system, address, connection
 
     def leave(self, result: Any, error: BaseException | None) -> None:
-        system, address = self._system, self._address()
         if error is None:
-            connection = result if self._connection is None else self._connection
-            _servers.set(connection, (system, address, outcome_at(system, address, OK)))
+            _note_server(result if self._connection is None else self._connection, self._system, self._address())
         else:
-            self._profiler.count_query(
-                now_ns(), ONLY_OUTCOME, None, outcome_at(system, address, status_of_error(error))
-            )
+            _count_failure(self._profiler, self._system, self._address(), status_of_error(error))
 
 
-def libpq_address(parse: Callable[[Any], dict[str, Any]], conninfo: object, **keywords: object) -> str:
-    """Return the first address of a connection string."""
+class _LibpqAttempt(Scope):
+    """Like :class:`_ConnectionAttempt`, for a driver that tries each server of a list."""
+
+    def __init__(self, profiler: ProcessProfiler, servers: Callable[[], list[HostAndPort]]) -> None:
+        self._profiler, self._servers = profiler, servers
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        if error is None:
+            _note_server(result, "postgresql", _connected_address(self._servers(), result))
+        else:
+            for address, status in libpq_failures(self._servers(), error):
+                _count_failure(self._profiler, "postgresql", address, status)
+
+
+def _note_server(connection: object, system: str, address: str) -> None:
+    _servers.set(connection, (system, address, outcome_at(system, address, OK)))
+
+
+def _count_failure(profiler: ProcessProfiler, system: str, address: str, status: str) -> None:
+    profiler.count_query(now_ns(), ONLY_OUTCOME, None, outcome_at(system, address, status))
+
+
+def libpq_servers(parse: Callable[[Any], dict[str, Any]], conninfo: object, **keywords: object) -> list[HostAndPort]:
+    """Return the servers of a connection string, or none if it is invalid."""
     with suppress_own(Exception):  # the driver reports an invalid string itself
         options = parse(conninfo) | {name: value for name, value in keywords.items() if type(value) in (str, int)}
-        host = options.get("host") or options.get("hostaddr") or os.environ.get("PGHOST", "")
-        port = options.get("port") or os.environ.get("PGPORT") or 5432
+        hosts = (options.get("host") or options.get("hostaddr") or os.environ.get("PGHOST", "")).split(",")
+        ports = str(options.get("port") or os.environ.get("PGPORT", "")).split(",")
         # With an unescaped slash in a URL's password, the user and the password become the host and the port.
-        # With a comma, the status may be that of another host in the list.
-        if "@" not in options.get("dbname", "") + host:
-            return host_name(host.partition(",")[0], int(str(port).partition(",")[0]))
-    return UNNAMED_HOST
+        if not any("@" in text for text in (options.get("dbname", ""), *hosts)):
+            pairs = zip(hosts, ports * len(hosts) if len(ports) == 1 else ports, strict=True)
+            return list(dict.fromkeys((host, int(port or POSTGRESQL_PORT)) for host, port in pairs))
+    return []
+
+
+def libpq_failures(servers: list[HostAndPort], error: BaseException) -> list[tuple[str, str]]:
+    """Return the address and status of each server that has failed. A standby that was merely skipped has not."""
+    if len(servers) <= 1:
+        return [(host_name(*servers[0]) if servers else UNNAMED_HOST, status_of_error(error))]
+    failures = [(host_name(*server), reason) for server in servers if (reason := libpq_reason_at(error, *server))]
+    return failures or [(CLUSTER, status_of_error(error))]
+
+
+def _connected_address(servers: list[HostAndPort], connection: Any) -> str:
+    if len(servers) <= 1:
+        return host_name(*servers[0]) if servers else UNNAMED_HOST
+    with suppress_own(Exception):
+        # In psycopg2's asynchronous mode, libpq has yet to try the servers.
+        if not getattr(connection, "async_", False):
+            return host_name(connection.info.host, connection.info.port)
+    return CLUSTER
 
 
 def _hook_psycopg(profiler: ProcessProfiler, psycopg: Any) -> None:
     parse = psycopg.conninfo.conninfo_to_dict
 
     def connect(_class: Any, conninfo: Any, *, host: Any, hostaddr: Any, port: Any) -> Scope:
-        return _ConnectionAttempt(
-            profiler, "postgresql", lambda: libpq_address(parse, conninfo, host=host, hostaddr=hostaddr, port=port)
-        )
+        return _LibpqAttempt(profiler, lambda: libpq_servers(parse, conninfo, host=host, hostaddr=hostaddr, port=port))
 
     is_alias = psycopg.connect == psycopg.Connection.connect and not hasattr(psycopg.connect, "__wrapped__")
     wrap(psycopg.Connection, "connect", around=connect)
@@ -85,7 +123,7 @@ def _hook_psycopg(profiler: ProcessProfiler, psycopg: Any) -> None:
 
 def _hook_psycopg2(profiler: ProcessProfiler, psycopg2: Any) -> None:
     def connect(dsn: Any) -> Scope:
-        return _ConnectionAttempt(profiler, "postgresql", lambda: libpq_address(psycopg2.extensions.parse_dsn, dsn))
+        return _LibpqAttempt(profiler, lambda: libpq_servers(psycopg2.extensions.parse_dsn, dsn))
 
     wrap(psycopg2, "_connect", around=connect)
 

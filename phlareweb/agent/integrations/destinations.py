@@ -20,6 +20,8 @@ MAX_OUTCOMES = 2000
 OTHER_DESTINATIONS = "[other destinations]"
 #: Stands for a socket's path, and for text that is not known to be a host name, see ``verified_hosts``.
 UNNAMED_HOST = "[unnamed host]"
+#: Stands for the several servers of one client, unless it is known which of them an attempt has reached.
+CLUSTER = "[cluster]"
 #: The status of an error without a reason.
 ERROR = "error"
 #: A shorter read of a response has found its data in a buffer. A loop over lines makes too many of those to record.

@@ -12,7 +12,7 @@ from phlareweb.agent.calls import now_ns, running_call, unix_seconds
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.integrations.call_scopes import CallScope
-from phlareweb.agent.integrations.destinations import host_name, outcome_at, status_of_error
+from phlareweb.agent.integrations.destinations import CLUSTER, host_name, outcome_at, status_of_error
 from phlareweb.agent.integrations.queue_time import count_wait
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.profiler import ProcessProfiler
@@ -227,7 +227,10 @@ class _Publication(Scope):
     def leave(self, result: Any, error: BaseException | None) -> None:
         pool = getattr(vars(self._application).get("amqp"), "_producer_pool", None)
         if pool is not None and (broker := pool.connections.connection).transport_cls in ("amqp", "amqps", "pyamqp"):
-            address = host_name(broker.hostname, broker.port or broker.transport.default_port)
+            # With several brokers, each connection of the pool fails over on its own.
+            has_alternatives = len(set(broker.alt)) > 1
+            port = broker.port or broker.transport.default_port
+            address = CLUSTER if has_alternatives else host_name(broker.hostname, port)
             self._profiler.count_query(
                 now_ns(), ONLY_OUTCOME, None, outcome_at("amqp", address, status_of_error(error))
             )
@@ -274,8 +277,12 @@ def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
             message.options[_QUEUED_AT] = max(unix_seconds(), message.options.get("eta", 0) / 1000)
 
     def count_message(_broker: Any, signal: str, message: Any, delay: Any) -> None:
-        if signal == "enqueue" and delay is None:  # a worker enqueues a delayed message again when it is due
+        if signal == "enqueue" and delay is None:
             _count_sent(profiler, message.actor_name, message.queue_name)
+        # A worker sends a delayed message again when it is due, and only that counts as sent.
+        elif signal == "enqueue" and (minutes := max(0, int(delay // 60_000))) <= _MAX_DELAY_MINUTES:
+            queue = dramatiq.common.q_name(message.queue_name)
+            _count_event(profiler, message.actor_name, queue, f"held for {minutes} min")
 
     def fail(_message: Any, exception: BaseException) -> None:
         if not isinstance(exception, control_flow) and (call := running_call()):

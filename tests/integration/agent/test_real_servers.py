@@ -7,8 +7,9 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pymysql
 import pytest
@@ -19,6 +20,7 @@ from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.integration.ring.conftest import server_binary
 from tests.support.clients.toolchains import python_with, require
+from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.cluster.queue_redis import QueueRedis
 
@@ -89,6 +91,30 @@ def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: Profile
         assert any("[unnamed host]" in sample.functions[0] for sample in receiver.select("attempts", task=driver))
 
 
+def test_of_several_postgresql_servers_each_has_only_its_own_statuses(receiver: ProfileReceiver) -> None:
+    if reason := postgresql.skip_reason():
+        pytest.skip(reason)
+    with closing(postgresql.ReplicatedDatabase()) as database, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        live, dead = urlsplit(database.url).port, closed.getsockname()[1]
+        seen = attempts(receiver, 8, "postgresql", postgresql.USER, live, dead)
+
+    assert {(name.split(maxsplit=2)[2], attempt) for name, attempt in seen.items()} == {
+        ("queries", f"postgresql 127.0.0.1:{live}: ok"),
+        ("is refused", f"postgresql 127.0.0.1:{dead}: ECONNREFUSED"),
+    }
+
+
+def test_none_of_several_brokers_gets_the_status_of_another(receiver: ProfileReceiver) -> None:
+    with socket.socket() as first, socket.socket() as second:
+        for closed in (first, second):
+            closed.bind(("127.0.0.1", 0))
+        ports = first.getsockname()[1], second.getsockname()[1]
+        seen = attempts(receiver, 2, "brokers", *ports)
+
+    assert seen == {"single": f"amqp 127.0.0.1:{ports[0]}: ECONNREFUSED", "several": "amqp [cluster]: ECONNREFUSED"}
+
+
 def test_only_the_dead_node_of_a_redis_cluster_has_errors(receiver: ProfileReceiver, tmp_path: Path) -> None:
     doomed, healthy, first_bus, second_bus = (free_port() for _ in range(4))
     with ExitStack() as stack:
@@ -134,3 +160,15 @@ def test_celery_reports_when_tasks_are_due_and_which_it_discards(receiver: Profi
         "mail to celery: revoked": 1,
         "invoice to celery: unknown": 1,
     }
+
+
+def test_dramatiq_reports_held_tasks_and_sends_each_once_when_it_is_due(receiver: ProfileReceiver) -> None:
+    with QueueRedis() as broker:
+        receiver.profile([sys.executable, "real_servers.py", "dramatiq", broker.url])
+    wait_for(lambda: receiver.total("outcomes", task="mail"), 30, "the task arrives")
+
+    assert {sample.functions[0]: sample.value for sample in receiver.select("events")} == {
+        "mail to later: held for 0 min": 1,
+        "mail to later: held for 5 min": 1,
+    }
+    assert sum(sample.value for sample in receiver.samples if sample.labels["__name__"] == "tasks_sent") == 1

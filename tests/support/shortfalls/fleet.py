@@ -83,6 +83,11 @@ class Fleet:
         self._add(TASK_EVENTS, service, f"{task} to {queue}: due in {minutes} min", tasks)
         return np.append(np.zeros(minutes, int), tasks)[: len(tasks)]
 
+    def hold(self, service: str, task: str, queue: str, tasks: np.ndarray, minutes: int) -> np.ndarray:
+        """Like :meth:`send_delayed`, for tasks that their worker must send again."""
+        self._add(TASK_EVENTS, service, f"{task} to {queue}: held for {minutes} min", tasks)
+        return np.append(np.zeros(minutes, int), tasks)[: len(tasks)]
+
     def discard(self, service: str, task: str, queue: str, tasks: Any, event: str) -> None:
         self._add(TASK_EVENTS, service, f"{task} to {queue}: {event}", tasks)
 

@@ -32,6 +32,7 @@ from ingest.profiles.outcomes import (
     Server,
     StatusClass,
     delay_minutes,
+    held_minutes,
     parse_attempt,
     parse_call_outcome,
     parse_sent_task,
@@ -76,6 +77,8 @@ class ServiceCounts:
     #: The attempts of each handler, by status.
     callers: dict[Server, dict[Handler, dict[str, F64]]] = field(default_factory=dict)
     sent: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task, when they became due
+    #: The delayed tasks that count as sent only once a worker has released them, when they became due.
+    held: dict[tuple[str, str], F64] = field(default_factory=dict)
     revoked: dict[tuple[str, str], F64] = field(default_factory=dict)  #: or expired, when its workers discarded them
     unknown: dict[tuple[str, str], F64] = field(default_factory=dict)  #: discarded, because its workers lack the task
     consumed: dict[tuple[str, str], F64] = field(default_factory=dict)  #: by queue and task
@@ -177,10 +180,15 @@ class WorkCounts:
         elif event == TASK_UNKNOWN:
             _add(own.unknown, key, row)
         elif (minutes := delay_minutes(event)) is not None:
-            steps = minutes * MS_PER_MINUTE // self.step_ms
-            due = np.concatenate((np.zeros(steps), row))[: len(row)]
-            # Only a part of an earlier step's tasks is due in the incomplete last step.
-            _add(own.sent, key, due * self.lengths if steps else due)
+            _add(own.sent, key, self._when_due(row, minutes))
+        elif (minutes := held_minutes(event)) is not None:
+            _add(own.held, key, self._when_due(row, minutes))
+
+    def _when_due(self, row: F64, minutes: int) -> F64:
+        steps = minutes * MS_PER_MINUTE // self.step_ms
+        due = np.concatenate((np.zeros(steps), row))[: len(row)]
+        # Only a part of an earlier step's tasks is due in the incomplete last step.
+        return due * self.lengths if steps else due
 
 
 def _add(rows: dict[K, F64], key: K, row: F64) -> None:

@@ -169,6 +169,7 @@ def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
     if work.is_unknown_task:
         return WorkSeries(ran, ran + tasks_of(counts, work, counts.services[work.service].unknown))
     due = counts.total(tasks_of(counts, work, other.sent) for other in services if other.sent)
+    due += _unreleased(counts, work, ran)
     revoked = counts.total(tasks_of(counts, work, other.revoked) for other in services if other.revoked)
     # Those that the workers do not know are a work of their own.
     discarded = revoked + counts.total(tasks_of(counts, work, other.unknown) for other in services if other.unknown)
@@ -177,6 +178,15 @@ def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
         totals = np.maximum((due - discarded).cumsum(), 0)
         due = np.diff(np.minimum.accumulate(totals[::-1])[::-1], prepend=0)
     return WorkSeries(ran, due)
+
+
+def _unreleased(counts: WorkCounts, work: Work, ran: F64) -> F64:
+    """Return the held tasks that became due after the workers' last activity. Earlier ones have counted as sent."""
+    held = counts.total(tasks_of(counts, work, other.held) for other in counts.services.values() if other.held)
+    active = np.flatnonzero(ran + tasks_of(counts, work, counts.services[work.service].sent))
+    # The sender's upload may count a task one step after the worker's.
+    held[: active.max(initial=-1) + 2] = 0
+    return held
 
 
 def tasks_of(counts: WorkCounts, work: Work, rows: Mapping[tuple[str, str], F64]) -> F64:
@@ -224,6 +234,9 @@ def sent_to(counts: WorkCounts, work: Work, links: Mapping[str, str]) -> dict[st
         consumed = (key for key in counts.services[work.service].consumed if work.includes(Handler(LABEL_TASK, key[1])))
         keys = {(work.queue, task) for task in work.tasks} or set(consumed)
         rows = {name: [other.sent[key] for key in keys & other.sent.keys()] for name, other in counts.services.items()}
+        if work.basis is Basis.SENT:  # its senders are only named, so it is harmless that released tasks count twice
+            for name, other in counts.services.items():
+                rows[name] += [other.held[key] for key in keys & other.held.keys()]
     else:
         rows = {
             name: [

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import itertools
 import os
 import signal
 import sys
@@ -58,6 +59,30 @@ async def mysql_urls():
     await run_case("last", int)
 
 
+async def postgresql(user, live_port, dead_port):
+    """The live server is writable, so a search for a standby skips it."""
+    import psycopg
+    import psycopg2
+
+    def query(connect, url):
+        connect(url).cursor().execute("SELECT 1")
+
+    for name, connect in (("psycopg", psycopg.connect), ("psycopg2", psycopg2.connect)):
+        for order, ports in enumerate(itertools.permutations((live_port, dead_port))):
+            url = f"postgresql://{user}@{','.join(f'127.0.0.1:{port}' for port in ports)}/postgres"
+            await run_case(f"{name} {order} queries", query, connect, url)
+            await run_case(f"{name} {order} is refused", connect, f"{url}?target_session_attrs=standby")
+
+
+async def brokers(first_port, second_port):
+    from celery import Celery
+
+    urls = f"amqp://127.0.0.1:{first_port}", f"amqp://127.0.0.1:{second_port}"
+    for name, broker in (("single", urls[0]), ("several", ";".join(reversed(urls)))):  # Kombu pools by the first URL
+        app = Celery(broker=broker, broker_transport_options={"max_retries": 0})
+        await run_case(name, app.send_task, "mail", retry=False)
+
+
 async def cluster(doomed_port, doomed_pid):
     """The key "b" is on the node that dies, and "a" on the other."""
     import redis
@@ -102,6 +127,19 @@ async def celery(url):
     mail.apply_async()
     with start_worker(app, perform_ping_check=False, queues=["celery"]):
         assert has_run.wait(120)
+
+
+async def dramatiq(url):
+    import dramatiq
+    from dramatiq.brokers.redis import RedisBroker
+
+    broker, has_run = RedisBroker(url=url, middleware=[]), threading.Event()
+    mail = dramatiq.actor(has_run.set, actor_name="mail", queue_name="later", broker=broker)
+    for seconds in (0.01, 320, 86_400):
+        mail.send_with_options(delay=int(1000 * seconds))
+    (worker := dramatiq.Worker(broker, worker_timeout=50)).start()
+    assert has_run.wait(120)
+    worker.stop()
 
 
 if __name__ == "__main__":

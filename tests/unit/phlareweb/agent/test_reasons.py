@@ -10,8 +10,8 @@ import pymysql
 import pytest
 import redis
 
-from phlareweb.agent.integrations.connections import libpq_address
-from phlareweb.agent.integrations.destinations import UNNAMED_HOST
+from phlareweb.agent.integrations.connections import libpq_failures, libpq_servers
+from phlareweb.agent.integrations.destinations import CLUSTER, UNNAMED_HOST
 from phlareweb.agent.reasons import reason_of
 
 
@@ -62,11 +62,32 @@ def test_none_of_the_programs_code_runs_even_for_a_cycle() -> None:
 @pytest.mark.parametrize(
     ("conninfo", "address"),
     [
-        ("postgresql://xyzzy:xyzzy@DB-1:6432,db-2:5432/xyzzy", "db-1:6432"),
+        ("postgresql://xyzzy:xyzzy@DB-1:6432/xyzzy", "db-1:6432"),
+        ("postgresql://xyzzy:xyzzy@db-1:6432,db-2/xyzzy", CLUSTER),
         ("host=/home/xyzzy port=5432", UNNAMED_HOST),
         ("postgresql://xyzzy:1234/xyzzy@db-1/shop", UNNAMED_HOST),
         ("xyzzy", UNNAMED_HOST),
     ],
 )
 def test_only_the_address_of_a_connection_string_is_used(conninfo: str, address: str) -> None:
-    assert libpq_address(psycopg.conninfo.conninfo_to_dict, conninfo) == address
+    servers = libpq_servers(psycopg.conninfo.conninfo_to_dict, conninfo)
+
+    assert libpq_failures(servers, psycopg.OperationalError()) == [(address, "error")]
+
+
+@pytest.mark.parametrize(
+    ("line", "failures"),
+    [
+        (
+            'could not translate host name "db" to address: unknown',
+            [("db:5432", "EAI_NONAME"), ("db:54", "EAI_NONAME")],
+        ),
+        ("- host: 'db', port: '54', hostaddr: '10.0.0.1': connection timeout expired", [("db:54", "ETIMEDOUT")]),
+        ("- host: 'db', port: None, hostaddr: '10.0.0.1': connection timeout expired", [("db:5432", "ETIMEDOUT")]),
+        ('connection to server at "db-2" (10.0.0.2), port 5432 failed: timeout expired', [("db-2:5432", "ETIMEDOUT")]),
+    ],
+)
+def test_of_several_servers_only_those_that_the_message_names_have_failed(line: str, failures: list) -> None:
+    servers = [("db", 5432), ("db", 54), ("db-2", 5432)]
+
+    assert libpq_failures(servers, psycopg.OperationalError(line)) == failures

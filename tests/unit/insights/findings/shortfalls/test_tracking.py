@@ -194,6 +194,18 @@ def test_delayed_tasks_are_missed_from_when_they_are_due(minutes: int) -> None:
     assert [f"queue mail, 0 of {due[ONSET : ONSET + 4].sum()} tasks ran" in text for text in texts(fleet)] == [True]
 
 
+@pytest.mark.parametrize("minutes", [0, 5])
+@pytest.mark.parametrize("stops", [False, True])
+def test_held_tasks_count_once_and_are_missed_if_no_worker_releases_them(minutes: int, stops: bool) -> None:
+    fleet = shop()
+    works = fleet.during(0, ONSET) if stops else 1
+    released = (fleet.hold("site", "mail", "mail", fleet.arrivals(20), minutes) * works).astype(int)
+    fleet.send("shop", "mail", "mail", released)
+    fleet.consume("shop", "mail", "mail", released, 500 * works)
+
+    assert ["queue mail, 0 of" in text and "sent by site" in text for text in texts(fleet)] == [True] * stops
+
+
 def test_of_two_regions_with_one_queue_name_only_the_one_that_stops_is_reported() -> None:
     fleet = Fleet(2 * HOUR)
     for region, capacity in (("east", 500), ("west", 500 * fleet.during(0, ONSET))):
