@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.service_stats.outcomes import read_outcome_steps
 from ingest.profiles.call_types import CALL_OUTCOMES
 from ingest.profiles.outcomes import CallOutcome, StatusClass, explained

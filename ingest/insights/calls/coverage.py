@@ -11,11 +11,8 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-from ingest.promql.series import F64
-
-Mask = NDArray[np.bool_]
+from ingest.insights.calls.arrays import F64, Mask
 
 
 class HandlerSteps(NamedTuple):

@@ -8,13 +8,14 @@ from typing import Final, Protocol
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.profiles.calls import LABEL_ROUTE
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from ingest.promql.evaluate import Evaluator, Range
-from ingest.promql.series import F64, QueryError, SeriesSource, Vector
+from ingest.promql.series import QueryError, SeriesSource, Vector
 from ingest.promql.syntax import parse
 from ingest.querier.types import QueryRejectedError
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND

@@ -8,12 +8,11 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.coverage import Mask
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.series import CallSeries, CallSource, CountedCalls
 from ingest.profiles.calls import WHOLE_SERVICE
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.stacks.columns import Labels
-from ingest.promql.series import F64
 from ingest.text.units import share
 
 #: Maximum number of processes that a note names.

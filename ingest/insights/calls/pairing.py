@@ -12,11 +12,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.insights.calls.coverage import HandlerSteps, Mask, covered_by_metric, covered_by_profile
+from ingest.insights.calls.arrays import F64, Mask
+from ingest.insights.calls.coverage import HandlerSteps, covered_by_metric, covered_by_profile
 from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.series import CallSeries
-from ingest.insights.calls.totals import F64, CallTotals
+from ingest.insights.calls.totals import CallTotals
 from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.calls import LABEL_CALL_STATE, Handler
 from ingest.profiles.labels.profile_type import ProfileType

@@ -7,10 +7,10 @@ from enum import StrEnum
 
 import numpy as np
 
-from ingest.insights.calls.coverage import Mask
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.steps import origin_ms
-from ingest.insights.calls.totals import F64, CallTotals
+from ingest.insights.calls.totals import CallTotals
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.columns import I64, Labels
 

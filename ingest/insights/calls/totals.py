@@ -6,13 +6,11 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
-from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.profile_type import ProfileType
-
-F64 = NDArray[np.float64]
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from msgspec.structs import replace
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.change_points import strongest_suffix

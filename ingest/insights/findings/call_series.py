@@ -10,10 +10,10 @@ from typing import Final
 import numpy as np
 import structlog
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.steps import totals_by_type
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.series import NO_STEPS, StepTotals
 from ingest.insights.findings.thresholds import BASELINE_STEPS, HISTORY_DAYS, MIN_RISES, RELAPSE_MS
 from ingest.insights.process_state.reader import ProcessStateReader

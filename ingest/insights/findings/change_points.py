@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
-from ingest.insights.findings.series import Mask, StepTotals, UsualLevel, median
+from ingest.insights.calls.arrays import F64, Mask
+from ingest.insights.findings.series import StepTotals, UsualLevel, median
 from ingest.insights.findings.thresholds import (
     BURST_MS,
     CLEAR_SCORE,

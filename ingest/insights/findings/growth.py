@@ -17,7 +17,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.insights.findings.shapes import F64, Rise, ongoing_rise
+from ingest.insights.calls.arrays import F64
+from ingest.insights.findings.shapes import Rise, ongoing_rise
 from ingest.insights.findings.thresholds import (
     GROWTH_MINUTES,
     MAX_LOAD_CORRELATION,

@@ -7,9 +7,9 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.steps import LONG_RANGE_MS, totals_by_type
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.call_series import measure_types
 from ingest.insights.findings.thresholds import MAX_OTHER_HOSTS_GROWTH, MIN_BAD_CALLS
 from ingest.profiles.labels.labels import label_value

@@ -14,8 +14,8 @@ from functools import cached_property, partial
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.growth import Growth, high_level, lifelong_growth, steady_growth
-from ingest.insights.findings.shapes import F64
 from ingest.insights.findings.thresholds import (
     BUILD_UP_BYTES,
     BUILD_UP_MS,

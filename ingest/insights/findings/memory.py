@@ -10,13 +10,13 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.briefs import brief_sizes
 from ingest.insights.findings.findings import Finding, Link, Sparkline, explore, service_page
 from ingest.insights.findings.hours import drawn
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.leaks import Leak, find_leaks
 from ingest.insights.findings.scope import CheckResult, CheckScope
-from ingest.insights.findings.shapes import F64
 from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.insights.releases.analysis.memory import responsible_function
 from ingest.insights.releases.packages import read_profilers

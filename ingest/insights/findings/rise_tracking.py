@@ -13,8 +13,8 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
 from ingest.insights.findings.phases import Phase, split_phases

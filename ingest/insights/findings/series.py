@@ -9,10 +9,9 @@ from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.thresholds import (
     MAX_INDEPENDENT_CALLS,
     MAX_SCORED_FACTOR,
@@ -22,7 +21,6 @@ from ingest.insights.findings.thresholds import (
     PRIOR_VARIANCE,
 )
 
-Mask = NDArray[np.bool_]
 #: A start and an exclusive end, in Unix milliseconds.
 Period = tuple[int, int]
 

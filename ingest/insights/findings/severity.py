@@ -14,10 +14,10 @@ from functools import cached_property
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.change_points import evidence_besides_burst, limited, strongest_suffix
-from ingest.insights.findings.series import Mask, Period, StepTotals, UsualLevel
+from ingest.insights.findings.series import Period, StepTotals, UsualLevel
 from ingest.insights.findings.thresholds import (
     BORDERLINE_MS,
     BURST_MS,

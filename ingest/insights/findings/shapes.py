@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
-from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.thresholds import (
     BOUNDED_SHAPE_PENALTY,
     DRIFT_FRACTION,
@@ -24,8 +24,6 @@ from ingest.insights.findings.thresholds import (
     PLATEAU_FRACTION,
     TIMES_ERROR,
 )
-
-F64 = NDArray[np.float64]
 
 #: Durations of the exponential shapes, in time constants. After two time constants, 86 % of the rise is complete.
 _TIME_CONSTANTS: Final = (2.0, 3.0, 5.0, 8.0)

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.blocked_loops import with_blocked_loop
 from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.findings import Finding, Link, Sparkline, endpoint, explore
@@ -22,7 +23,6 @@ from ingest.insights.findings.thresholds import (
     RECOVERED_MINUTES,
     STALL_MINUTES,
 )
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.service_stats.stalls import instance_of, of_handler, stall_cause
 from ingest.profiles.call_types import STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, Handler, handler_of

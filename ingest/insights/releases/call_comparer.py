@@ -10,6 +10,7 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.outside import outside_calls
@@ -31,10 +32,8 @@ from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
 from ingest.insights.releases.analysis.outside_calls import OutsideCpu
 from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
-from ingest.insights.releases.analysis.significance import Mask
 from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
 from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages

@@ -14,8 +14,8 @@ from dataclasses import replace
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.steps import PROFILE_MS, step_length_ms
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import INTERVALS
 from ingest.profiles.calls import HANDLER_LABELS
 from ingest.profiles.stacks.columns import I64, Labels

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.process_state.reader import ProcessStateReader, TotalRow
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT

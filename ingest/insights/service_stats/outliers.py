@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.steps import LONG_RANGE_MS, PROFILE_MS, step_length_ms, totals_by_type
-from ingest.insights.calls.totals import F64
 from ingest.insights.releases.analysis.permutation_test import Ratios
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.leaks import Leak, find_leaks
-from ingest.insights.findings.shapes import F64
 from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.change_points import ChangePoint, find_rise, true_runs
 from ingest.insights.findings.series import StepTotals, UsualRate, median
 from ingest.insights.findings.shortfalls.expectations import WorkSeries

@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.kinds import CallKind, CallKinds
-from ingest.insights.calls.totals import F64
 from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import (

@@ -12,9 +12,8 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.findings.change_points import true_runs
-from ingest.insights.findings.series import Mask
 from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.expectations import Basis, Work, series_of
 from ingest.insights.findings.shortfalls.thresholds import (

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.shortfalls.counts import ServiceCounts, WorkCounts
 from ingest.insights.findings.shortfalls.thresholds import BUSY_RATE, MIN_RATE_MINUTES
 from ingest.profiles.calls import LABEL_TASK, Handler

@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.change_points import true_runs
 from ingest.insights.findings.shortfalls.comparison import Onset, main_error
 from ingest.insights.findings.shortfalls.expectations import Basis, WorkSeries

@@ -6,7 +6,7 @@ import math
 
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.series import median
 from ingest.insights.findings.shortfalls.thresholds import BASELINE_MINUTES, MIN_MISSING, MIN_RATE_MINUTES, MIN_RATE_Z
 

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from ingest.insights.calls.totals import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.shortfalls.comparison import Onset
 from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.earlier_days import HistoryReader, Precedent, RateFall, find_precedent

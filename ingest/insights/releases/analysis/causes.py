@@ -14,8 +14,8 @@ from collections.abc import Collection
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.equal_load import EqualLoad
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.shared_tree import SharedTree
 from ingest.insights.releases.analysis.thresholds import (
     ABSENT_SHARE,

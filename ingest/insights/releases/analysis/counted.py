@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison
 from ingest.insights.releases.analysis.code_lines import IMPORT, PathValues, cause_at, grown_line
@@ -27,7 +28,6 @@ from ingest.insights.releases.analysis.comparison import (
 from ingest.insights.releases.analysis.cpu_time import shared_change
 from ingest.insights.releases.analysis.moved_imports import moved_import_share
 from ingest.insights.releases.analysis.outside_calls import OutsideCpu, with_outside_changes
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,

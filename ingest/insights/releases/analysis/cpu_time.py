@@ -13,13 +13,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.rows import ROUGH_NS
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.measure_signs import quantile_signs
-from ingest.insights.releases.analysis.permutation_test import F64, Ratios
-from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
+from ingest.insights.releases.analysis.permutation_test import Ratios
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_CPU_NS,
     CLEAR_FACTOR,

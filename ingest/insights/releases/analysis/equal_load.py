@@ -23,7 +23,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.releases.analysis.permutation_test import F64
+from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.shared_tree import SharedTree
 from ingest.insights.releases.analysis.thresholds import (
     FIXED_WORK_FRACTION,

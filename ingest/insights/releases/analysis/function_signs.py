@@ -13,7 +13,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.releases.analysis.permutation_test import F64, Ratios
+from ingest.insights.calls.arrays import F64
+from ingest.insights.releases.analysis.permutation_test import Ratios
 from ingest.insights.releases.analysis.shared_tree import SharedTree
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import FUNCTION_INTERVALS, LOAD_ERRORS

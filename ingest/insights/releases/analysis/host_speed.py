@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_side import CallSide
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import CONTROL_ERRORS, CONTROL_SPREAD, MAX_HOST_FACTOR, MIN_CALLS
 from ingest.profiles.durations import DurationHistogram
 

@@ -10,10 +10,10 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.releases.analysis.call_side import CallSide
-from ingest.insights.releases.analysis.permutation_test import F64
-from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
     MAJORITY,

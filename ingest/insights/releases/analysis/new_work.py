@@ -11,10 +11,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.code_lines import PathValues, cause_at, grown_line
-from ingest.insights.releases.analysis.permutation_test import F64, Ratios
+from ingest.insights.releases.analysis.permutation_test import Ratios
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     MAJORITY,

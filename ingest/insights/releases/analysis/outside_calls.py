@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.comparison import Comparison, FunctionChange
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import MAJORITY, MIN_COMMON_CHANGE, MIN_REMAINING_IN_HANDLERS
 
 

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.summary import CallSummary
@@ -17,8 +18,7 @@ from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
 from ingest.insights.releases.analysis.host_speed import DurationControls
 from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed, wait_signs
-from ingest.insights.releases.analysis.permutation_test import F64
-from ingest.insights.releases.analysis.significance import Mask, Observed, significant_signs
+from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
     MAJORITY,

@@ -17,9 +17,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.thresholds import MIN_SPREAD
-
-F64 = NDArray[np.float64]
 
 #: Up to this many permutations are enumerated exhaustively. Beyond that, this many are drawn at random.
 _MAX_PERMUTATIONS: Final = 2000

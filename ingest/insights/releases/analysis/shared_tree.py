@@ -8,8 +8,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.alignment import aligned
-from ingest.insights.releases.analysis.permutation_test import F64
 from ingest.insights.releases.analysis.thresholds import PASS_THROUGH_FRACTION
 from ingest.profiles.flamegraph.cut_tree import cut_tree
 from ingest.profiles.stacks.columns import I64, StackProfile

@@ -14,9 +14,10 @@ from math import lgamma
 from typing import Final, NamedTuple
 
 import numpy as np
-from numpy.typing import ArrayLike, NDArray
+from numpy.typing import ArrayLike
 
-from ingest.insights.releases.analysis.permutation_test import F64, Ratios, min_p_value, p_values
+from ingest.insights.calls.arrays import F64, Mask
+from ingest.insights.releases.analysis.permutation_test import Ratios, min_p_value, p_values
 from ingest.insights.releases.analysis.thresholds import (
     COUNT_LEVEL,
     INTERVALS,
@@ -31,8 +32,6 @@ from ingest.profiles.stacks.columns import I64
 _MAX_TERMS: Final = 100_000
 _SEED: Final = 1
 _ROUNDING: Final = 1e-9
-
-Mask = NDArray[np.bool_]
 
 
 class Observed(NamedTuple):
