@@ -41,7 +41,7 @@ from ingest.storage.rollups.writer import write_rollup
 from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, HourKey, Manifest, SummedHour, sums_folder
 from ingest.storage.sums.reader import SumBlock
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
-from tests.bench.fleet.history import SERVICE, resampled
+from tests.bench.fleet.history import SERVICES, resampled
 from tests.bench.size import sized
 from tests.support.cluster.seaweedfs import bulk_load
 from tests.support.findings.troubles import MINUTE_MS, cascade, linked
@@ -49,7 +49,6 @@ from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of
 from tests.support.storage.pushes import Group, samples
 
-SERVICES = (SERVICE, "billing")
 BLOCKS_PER_DAY = sized(96, 3)
 _RELEASES_PER_DAY = 10
 #: Older real blocks get a filler's roll-up, because writing one takes longer than the rest of a day.

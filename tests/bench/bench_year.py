@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 from statistics import median
 from urllib.parse import urlencode
@@ -28,7 +29,7 @@ from ulid import ULID
 from ingest.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_views import Server
-from tests.bench.fleet.history import SERVICE
+from tests.bench.fleet.history import SERVICE, SERVICES
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized
 from tests.support.cluster.cluster import ROOT, clean_environment
@@ -71,8 +72,8 @@ class Installation:
     def memory_mib(self) -> float:
         return sum(process.memory_full_info().pss for process in self._processes()) / 2**20
 
-    def push(self, upload: Upload, worker: int, time_ns: int) -> None:
-        body = upload.body({"service_name": SERVICE, "pod": f"store-{worker}", "version": "now"}, time_ns, {})
+    def push(self, upload: Upload, worker: int, time_ns: int, service: str = SERVICE) -> None:
+        body = upload.body({"service_name": service, "pod": f"store-{worker}", "version": "now"}, time_ns, {})
         headers = {"Content-Type": "application/proto"}
         status, text, _ = self.server.request("POST", "/push.v1.PusherService/Push", body, headers)
         assert status == 200, text
@@ -214,6 +215,9 @@ def measure_failover(installations: Mapping[str, Installation]) -> None:
 
 
 def measure(installations: Mapping[str, Installation], uploads: Sequence[Upload]) -> None:
+    # For a service that has fallen silent, a check would read weeks of roll-ups.
+    for installation, service in product(installations.values(), SERVICES):
+        installation.push(uploads[0], 0, time.time_ns(), service)
     time.sleep(_WARM_UP_SECONDS)
     measure_phase("idle", installations, lambda: time.sleep(_PHASE_SECONDS))
     for installation in installations.values():

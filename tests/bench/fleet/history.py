@@ -29,6 +29,8 @@ from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS
 
 SERVICE = "store"
+#: Of an installation with several.
+SERVICES = (SERVICE, "billing")
 #: The label that changes five times per day, and the one that changes once, three days before the end.
 DAILY_LABEL, WEEKLY_LABEL = "version", "service_version"
 _RELEASE_SECONDS = 86_400 // 5
