@@ -6,7 +6,9 @@ connected to a server that has become a replica.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import kombu.transport.redis
@@ -55,6 +57,18 @@ class Transport(kombu.transport.redis.Transport):
 
     Channel = Channel
     can_parse_url = True
+    _leave_event_loop: Callable[[], None] | None = None
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        earlier = set(loop.on_tick)
+        super().register_with_event_loop(connection, loop)
+        self._leave_event_loop = partial(loop.on_tick.difference_update, loop.on_tick - earlier)
+
+    def close_connection(self, connection: Any) -> None:
+        """Also leave the event loop. A reconnect has a new transport, and the loop would call the old ones for ever."""
+        if self._leave_event_loop is not None:
+            self._leave_event_loop()
+        super().close_connection(connection)
 
     def on_readable(self, fileno: int) -> None:
         """Deliver a message to Celery. A malformed one is dropped, because its error would end the worker."""
