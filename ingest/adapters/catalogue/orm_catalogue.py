@@ -22,7 +22,7 @@ from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord
-from ingest.querier.ports import BlockTotals
+from ingest.querier.ports import BlockTotals, Catalogue
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.meta import BlockMeta
@@ -39,7 +39,7 @@ class CatalogueUnavailableError(StorageError):
     """The catalogue is temporarily not writable."""
 
 
-class OrmCatalogue(GuardedReader):
+class OrmCatalogue(GuardedReader, Catalogue):
     """Reads and writes :class:`ingest.models.BlockRecord`. Safe to use from long-lived threads."""
 
     def add(self, meta: Mapping[str, Any], prefix: str) -> None:

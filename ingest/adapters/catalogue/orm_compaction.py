@@ -28,7 +28,13 @@ from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
 from ingest.maintenance.compaction.plan import CompactionCandidate, JobState, PlannedJob, turn_ns
-from ingest.maintenance.compaction.ports import Claim, CompactionDatabaseError, StaleJobError, StoredJob
+from ingest.maintenance.compaction.ports import (
+    Claim,
+    CompactionCatalogue,
+    CompactionDatabaseError,
+    StaleJobError,
+    StoredJob,
+)
 from ingest.maintenance.compaction.rebuild import RolledUpBlock
 from ingest.maintenance.retention.plan import BlockState, RetentionAction, step
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, ProfileDeletion, RollupRecord
@@ -54,7 +60,7 @@ _LAST_LEVEL = 3
 _CANDIDATE = ("ulid", "level", "min_time_ns", "max_time_ns", "size_bytes", "state_since_ms")
 
 
-class OrmCompaction:
+class OrmCompaction(CompactionCatalogue):
     """Reads and writes :class:`ingest.models.CompactionJob` and changes block states. Thread-safe.
 
     Jobs for profile blocks and for metric blocks share one queue.

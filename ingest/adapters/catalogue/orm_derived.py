@@ -8,13 +8,13 @@ from django.db.models import Exists, OuterRef
 
 from ingest.adapters.catalogue.orm_sums import decode_manifest
 from ingest.maintenance.retention.plan import BlockState
-from ingest.maintenance.verification.derived import DerivedData, ListedRollup, ListedSumBlock
+from ingest.maintenance.verification.derived import DerivedCatalogue, DerivedData, ListedRollup, ListedSumBlock
 from ingest.models import BlockRecord, RollupRecord, SumRecord
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.sums.manifest import sums_folder
 
 
-class OrmDerived:
+class OrmDerived(DerivedCatalogue):
     """Implements ``DerivedCatalogue``. Methods raise django.db.DatabaseError."""
 
     def listed(self) -> Sequence[DerivedData]:

@@ -13,7 +13,7 @@ from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.limits import Limits
-from ingest.querier.ports import BlockTotals
+from ingest.querier.ports import BlockTotals, Catalogue
 from ingest.querier.results_cache import Stored
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef
@@ -34,7 +34,7 @@ _STORED = (
 )
 
 
-class OrmMetrics(GuardedReader):
+class OrmMetrics(GuardedReader, Catalogue):
     """Implements :class:`~ingest.querier.ports.Catalogue` on :class:`ingest.models.MetricBlockRecord`."""
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:

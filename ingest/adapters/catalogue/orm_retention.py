@@ -15,7 +15,7 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
 from ingest.maintenance.retention.plan import BlockState, CatalogueBlock
-from ingest.maintenance.retention.service import RetentionDatabaseError
+from ingest.maintenance.retention.service import RetentionCatalogue, RetentionDatabaseError
 from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant, limit_value
 from ingest.operations.types import Actor
 from ingest.profiles.limits import Limits
@@ -34,7 +34,7 @@ _COLUMNS = {
 }
 
 
-class OrmRetention:
+class OrmRetention(RetentionCatalogue):
     """Reads :class:`ingest.models.BlockRecord` and changes block states. Safe to use from long-lived threads."""
 
     _records: type[BlockRecord] | type[RollupRecord] | type[MetricBlockRecord] = BlockRecord

@@ -22,8 +22,8 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
-from ingest.querier.history import StoredRollup
-from ingest.querier.rollups import StoredFlameGraphs
+from ingest.querier.history import RollupCatalogue, StoredRollup
+from ingest.querier.rollups import FlameGraphCatalogue, StoredFlameGraphs
 from ingest.querier.types import UnavailableError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
@@ -40,7 +40,7 @@ _FLAMEGRAPHS = f"""
 """
 
 
-class OrmRollups(GuardedReader):
+class OrmRollups(GuardedReader, RollupCatalogue, FlameGraphCatalogue):
     """Reads and writes :class:`ingest.models.RollupRecord`. Thread-safe."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:

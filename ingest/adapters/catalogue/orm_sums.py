@@ -17,7 +17,7 @@ from ingest.adapters.catalogue.rollback_guard import GuardedReader
 from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.sums import plan
-from ingest.maintenance.sums.service import StoredDay
+from ingest.maintenance.sums.service import StoredDay, SumRecords
 from ingest.models import BlockRecord, SumRecord
 from ingest.querier.types import UnavailableError
 from ingest.storage.sums.manifest import BlockSpan, Manifest
@@ -32,7 +32,7 @@ _BLOCKS = f"""
 _decoder = msgspec.msgpack.Decoder(Manifest)
 
 
-class OrmSums(GuardedReader):
+class OrmSums(GuardedReader, SumRecords):
     """Implements ``SumCatalogue`` for queries and ``SumRecords`` for workers. Methods raise UnavailableError."""
 
     def now_ns(self) -> int:

@@ -9,7 +9,7 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
 from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.retention.service import RetentionDatabaseError
-from ingest.maintenance.verification.service import CatalogueRow
+from ingest.maintenance.verification.service import CatalogueRow, VerificationCatalogue
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.storage.block.meta import BlockMeta
 
@@ -21,7 +21,7 @@ _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]
 }
 
 
-class OrmVerification:
+class OrmVerification(VerificationCatalogue):
     """Reads the catalogue rows of profile blocks and metric blocks."""
 
     def now_ns(self) -> int:

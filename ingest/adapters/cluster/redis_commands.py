@@ -26,6 +26,7 @@ from ingest.adapters.redis.keys import (
     reply_key,
 )
 from ingest.adapters.redis.task_publisher import send_task
+from ingest.operations.ports import Ingesters
 from ingest.operations.types import (
     SLOW_COMMANDS,
     ActionOutcome,
@@ -52,7 +53,7 @@ class WireResult(msgspec.Struct, array_like=True):
 _decoder = msgspec.msgpack.Decoder(WireResult)
 
 
-class RedisIngesters:
+class RedisIngesters(Ingesters):
     """Sends commands to ingesters through their read queues."""
 
     def __init__(self, client: redis.Redis) -> None:

@@ -8,13 +8,13 @@ from contextlib import contextmanager
 import redis
 
 from ingest.distributor.reroute import QueueOutcome
-from ingest.operations.ports import RingEntry
+from ingest.operations.ports import RingEntries, RingEntry
 from ingest.operations.types import QueueAction, ServiceUnreachableError
 from ring.errors import RingStoreError
 from ring.redis_store import RedisRingStore
 
 
-class StoredEntries:
+class StoredEntries(RingEntries):
     """Reads and changes ring entries directly in the store, because a cached view can be two seconds old."""
 
     def __init__(self, store: RedisRingStore, silence_ms: int) -> None:

@@ -12,9 +12,9 @@ import redis
 
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.distributor.ports import NoReplicaSet, ReplicaSet
+from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.profiles.stacks.columns import I64
-from ingest.querier.ports import ReadSet
+from ingest.querier.ports import ReadRing, ReadSet
 from ingest.querier.types import MissingSource, UnavailableError
 from ring.client import RingClient
 from ring.core.hashring import Snapshot
@@ -65,7 +65,7 @@ def catch_up(ring: RingClient) -> None:
             ring.catch_up()
 
 
-class RingPlacement:
+class RingPlacement(Placement):
     """Places series on the ring."""
 
     def __init__(
@@ -163,7 +163,7 @@ def _as_port(ring_set: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplica
     return NoReplicaSet(ring_set.message)
 
 
-class RingReaders:
+class RingReaders(ReadRing):
     """Finds the ingesters for a query."""
 
     def __init__(

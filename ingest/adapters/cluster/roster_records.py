@@ -11,11 +11,12 @@ from ingest.models import RosterRecord
 from ring.core.roster import Roster
 from ring.entry import decode_roster, encode_roster
 from ring.errors import RingStoreError
+from ring.replica import RosterArchive
 
 _MAX_ATTEMPTS = 16
 
 
-class OrmRosterArchive:
+class OrmRosterArchive(RosterArchive):
     """Implements :class:`ring.replica.RosterArchive`. All methods raise RingStoreError."""
 
     def __init__(self, ring_name: str) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 from django.db.models import Q
 
 from ingest.adapters.db.database import database
-from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugState, is_build_id
+from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugFiles, DebugState, is_build_id
 from ingest.models import DebugFileRecord
 from ingest.querier.types import UnavailableError
 
@@ -19,7 +19,7 @@ _MAX_NAME_CHARS: Final = 255
 MAX_WANTED: Final = 500
 
 
-class OrmDebugFiles:
+class OrmDebugFiles(DebugFiles):
     """Implements :class:`ingest.debuginfo.types.DebugFiles` on :class:`ingest.models.DebugFileRecord`."""
 
     def get(self, tenant: str, build_id: str) -> DebugFile | None:

@@ -19,7 +19,7 @@ from ingest.adapters.db.database import database
 from ingest.adapters.insights import outbox
 from ingest.adapters.redis.keys import NOTIFIED_PREFIX
 from ingest.insights.releases.detection import Release
-from ingest.insights.releases.notification import WARM_UP_MS
+from ingest.insights.releases.notification import WARM_UP_MS, ReleaseOutbox
 from ingest.models import ReleaseDelivery
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_DAY
@@ -30,7 +30,7 @@ _RETENTION_MS: Final = 30 * MS_PER_DAY
 UPGRADE_KEY: Final = "upgrade"
 
 
-class OrmReleaseOutbox:
+class OrmReleaseOutbox(ReleaseOutbox):
     """Implements :class:`~ingest.insights.releases.notification.ReleaseOutbox`."""
 
     def __init__(self, client: redis.Redis, now_ms: Callable[[], int]) -> None:

@@ -10,7 +10,7 @@ import msgspec
 
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database, rows_of
-from ingest.insights.releases.verdicts import ReleaseVerdict
+from ingest.insights.releases.verdicts import ReleaseVerdict, VerdictStore
 from ingest.models import VerdictRecord
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.retention_rules import Periods
@@ -24,7 +24,7 @@ _DOCUMENT: Final = f'SELECT document FROM {VerdictRecord._meta.db_table} WHERE "
 _decoder = msgspec.msgpack.Decoder(ReleaseVerdict)
 
 
-class OrmVerdicts:
+class OrmVerdicts(VerdictStore):
     """Implements :class:`~ingest.insights.releases.verdicts.VerdictStore`."""
 
     def get(self, before: Selection, after: Selection) -> ReleaseVerdict | None:

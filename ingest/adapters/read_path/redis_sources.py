@@ -24,7 +24,7 @@ from ingest.adapters.read_path.priority import apply_priority
 from ingest.adapters.redis.celery_internals import read_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
-from ingest.querier.ports import BUCKET, CanDoWithout
+from ingest.querier.ports import BUCKET, CanDoWithout, QuorumSources, Sources
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
@@ -97,7 +97,7 @@ class _Round:
             self.connection.execute(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
 
 
-class RedisSources:
+class RedisSources(Sources, QuorumSources):
     """Queries ingesters and block workers through their queues."""
 
     def __init__(

@@ -19,8 +19,8 @@ from prometheus_client import Counter
 
 from ingest.adapters.redis.keys import rate_key, replica_key, series_key
 from ingest.adapters.write_path import series_scripts
-from ingest.distributor.ha_tracker import FAILOVER_SECONDS, Replica
-from ingest.distributor.rates import Lease
+from ingest.distributor.ha_tracker import FAILOVER_SECONDS, HATracker, Replica
+from ingest.distributor.rates import Lease, TokenBucketStore
 from ingest.distributor.series import (
     MAX_LISTED_SERVICES,
     MAX_SERVICES,
@@ -28,6 +28,7 @@ from ingest.distributor.series import (
     WINDOW_SECONDS,
     GroupSeries,
     Registration,
+    SeriesRegistry,
     ServiceUsage,
 )
 
@@ -79,7 +80,7 @@ return elected
 """
 
 
-class RedisLimits:
+class RedisLimits(TokenBucketStore, SeriesRegistry, HATracker):
     """Implements the shared limits on Redis.
 
     The interfaces are :class:`~ingest.distributor.rates.TokenBucketStore`,

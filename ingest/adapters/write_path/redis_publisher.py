@@ -16,7 +16,7 @@ from ingest.adapters.redis.task_publisher import publish_task
 from ingest.adapters.write_path.batch_writer import WRITE_TASK
 from ingest.adapters.write_path.metrics import count_hint
 from ingest.adapters.write_path.redis_memory import RedisMemory
-from ingest.distributor.ports import Batch
+from ingest.distributor.ports import Batch, Publisher
 from ingest.profiles.record.acks import AckCode
 
 log = structlog.get_logger(__name__)
@@ -35,7 +35,7 @@ class _Plan(NamedTuple):
     messages: slice  #: positions of the commands that enqueue the messages
 
 
-class RedisPublisher:
+class RedisPublisher(Publisher):
     """Publishes batches over one Redis. Thread-safe."""
 
     def __init__(

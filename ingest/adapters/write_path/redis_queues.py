@@ -11,7 +11,7 @@ import redis
 
 from ingest.adapters.redis.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.write_path.batch_writer import parse_push_message
-from ingest.distributor.reroute import QueuedMessage, QueuesUnreachableError
+from ingest.distributor.reroute import QueuedMessage, Queues, QueuesUnreachableError
 
 T = TypeVar("T")
 
@@ -31,7 +31,7 @@ class QueueInfo:
     oldest_seconds: float | None  #: age of the oldest queued push; None if its payload has expired
 
 
-class RedisQueues:
+class RedisQueues(Queues):
     """Reads and empties queues. Celery pushes on the left of a list and pops from the right."""
 
     def __init__(self, client: redis.Redis, payload_keep_seconds: int) -> None:

@@ -14,7 +14,7 @@ from itertools import chain
 import redis
 
 from ingest.adapters.redis.keys import totals_key
-from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
+from ingest.distributor.deltas import TTL_SECONDS, DeltaTotals, TotalsUnavailableError
 
 #: Maximum totals per command, because a command blocks Redis.
 _AT_ONCE = 500
@@ -37,7 +37,7 @@ return done
 """
 
 
-class RedisTotals:
+class RedisTotals(DeltaTotals):
     """Implements :class:`~ingest.distributor.deltas.DeltaTotals`."""
 
     def __init__(self, client: redis.Redis) -> None:

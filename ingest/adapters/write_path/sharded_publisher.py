@@ -17,7 +17,7 @@ from ingest.adapters.write_path.metrics import count_hint
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.distributor.batcher import MAX_HINTED_BATCHES, Batcher
-from ingest.distributor.ports import Batch
+from ingest.distributor.ports import Batch, Publisher
 from ingest.profiles.record.acks import Ack, AckCode
 
 log = structlog.get_logger(__name__)
@@ -130,7 +130,7 @@ class RedisShard:
         self._publisher.discard(names)
 
 
-class ShardedPublisher:
+class ShardedPublisher(Publisher):
     """Splits each batch between the Redis shards. Thread-safe."""
 
     def __init__(self, lanes: Mapping[str, RedisShard], lane_of: Callable[[str], str]) -> None:
