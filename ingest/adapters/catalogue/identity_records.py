@@ -230,13 +230,14 @@ def _advance(bucket: Bucket, folders: Collection[str] | None) -> Pairing | None:
         raise
     if pairing.bucket is None or not pairing.may_advance:
         return None
-    # An entry without folders stands for all changes so far.
-    cleared = {"has_unrecorded_change": False} if folders is None else {}
     # The filter matches nothing if the database has gone back in time since the pairing was read.
     current = InstallationRecord.objects.filter(sequence__gte=pairing.bucket.sequence)
     with transaction.atomic():
-        if not current.update(sequence=F("sequence") + 1, **cleared):
+        if not current.update(sequence=F("sequence") + 1):
             return None
+        # An entry without folders stands for all changes so far. One with folders would hide an unrecorded change.
+        if current.filter(has_unrecorded_change=True).update(has_unrecorded_change=False):
+            folders = None
         sequence = database_identity().sequence
     with _logging_failure():  # without the entry, a recovery across this number lists the whole bucket
         write_entry(bucket, sequence, folders)
