@@ -60,7 +60,7 @@ def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
         stack.callback(reader.close)
         for one in instances:
             committer = Committer(one, Log(), lambda codes: None, lambda error: None)
-            writer = BatchWriter(PinnedConnection(client()), write_queue(one), committer.commit)
+            writer = BatchWriter(PinnedConnection(client()), write_queue(one), committer)
             queue = write_consumer(f"unix://{server.socket}", write_queue(one), writer)
             queue.start()
             stack.callback(queue.close)

@@ -30,7 +30,7 @@ import boto3
 import redis
 
 from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS
-from ingest.adapters.cluster.status_publisher import PERIOD_SECONDS
+from ingest.adapters.cluster.ingester_process import STATUS_SECONDS
 from ingest.adapters.redis.keys import ingester_status_key, read_queue, write_queue
 from ingest.text.units import parse_duration
 from phlareweb.up.redis_server import find_server
@@ -195,7 +195,7 @@ class Fleet:
         entry = view.ring.get(ingester)
         if entry is None or entry.state is not InstanceState.ACTIVE or waiting or status.get("phase") != "serving":
             return False
-        return max(view.ring_ms - entry.heartbeat_ms, status_age_ms - PERIOD_SECONDS * 1000) <= fresh_ms
+        return max(view.ring_ms - entry.heartbeat_ms, status_age_ms - STATUS_SECONDS * 1000) <= fresh_ms
 
     def queue_length(self, ingester: str) -> int:
         """Return the length of an ingester's queue."""
