@@ -29,8 +29,8 @@ from pathlib import Path
 import boto3
 import redis
 
-from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS
 from ingest.adapters.cluster.ingester_process import STATUS_SECONDS
+from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS
 from ingest.adapters.redis.keys import ingester_status_key, read_queue, write_queue
 from ingest.text.units import parse_duration
 from phlareweb.up.redis_server import find_server
