@@ -22,6 +22,7 @@ from ingest.adapters.catalogue.identity_records import read_pairing, upload_buck
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.redis.keys import AUDIT_PREFIX
+from ingest.jobs.runs import JobTakenError
 from ingest.operations.identity import MismatchError
 from ingest.querier.types import UnavailableError
 from ingest.time_units import NS_PER_HOUR, NS_PER_SECOND
@@ -63,15 +64,14 @@ _HISTORY: Final = _Sweep("history", 3600)
 _RECENT: Final = _Sweep("recent", 600)
 
 
-def audit_step() -> bool:
+def audit_step() -> None:
     """Compare one page of the bucket with the catalogue, and the recent uploads if they are due.
 
-    Returns False if another worker has the turn, whose step may yet fail or hang. Raises MismatchError,
-    UnavailableError, StorageError, redis.RedisError and django.db.DatabaseError.
+    Raises JobTakenError, MismatchError, UnavailableError, StorageError, redis.RedisError and django.db.DatabaseError.
     """
     client = processes.get_redis()
     if not client.set(_TURN_KEY, "", ex=_TURN_SECONDS, nx=True):
-        return False
+        raise JobTakenError
     pause_ms = 0
     try:
         renew()
@@ -81,7 +81,6 @@ def audit_step() -> bool:
     finally:
         release_connection()
         client.pexpire(_TURN_KEY, pause_ms)
-    return True
 
 
 def _advance_sweeps(client: redis.Redis) -> None:

@@ -12,6 +12,7 @@ from celery.exceptions import Ignore
 from django.conf import settings
 from django.db import DatabaseError
 
+from ingest.adapters.cluster.duty_records import is_postponed
 from ingest.adapters.cluster.outcome_buckets import is_shedding_pushes
 from ingest.adapters.redis.clocks import ClockWatch
 from ingest.clock import unix_ms
@@ -109,7 +110,7 @@ def evaluate_rules() -> None:
     rules.repeat_alerts()
     run_jobs(
         Job("notifications", _get_runners().notifications, rules.report_notifications, Duty.NOTIFICATIONS),
-        Job("rules", _get_runners().rules, partial(repeat_until, end_seconds, rules.evaluate_due), Duty.RULES),
+        Job("rules", _get_runners().rules, partial(_evaluate_rules, end_seconds), Duty.RULES),
     )
 
 
@@ -135,12 +136,18 @@ def _tick() -> bool:
     return True
 
 
+def _evaluate_rules(end_seconds: float) -> bool:
+    """That no group is due is no success while a postponed one waits for its retry."""
+    return repeat_until(end_seconds, rules.evaluate_due) and not is_postponed(processes.get_redis(), Duty.RULES)
+
+
 def _audit() -> bool:
     try:
-        return audit.audit_step()
+        audit.audit_step()
     except (MismatchError, *_UNAVAILABLE) as error:
         log.warning("catalogue_not_compared", error=str(error))
         return False
+    return True
 
 
 def _measure_disks() -> bool:

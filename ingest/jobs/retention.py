@@ -14,6 +14,7 @@ from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.overdue_data import save_overdue
 from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.adapters.write_path.metrics import count_retention
+from ingest.jobs.runs import JobTakenError
 from ingest.maintenance.retention.service import (
     ClockSkewError,
     RetentionDatabaseError,
@@ -37,13 +38,11 @@ COMPACTION_SECONDS = 1800.0
 
 
 def retain() -> RetentionResult | None:
-    """Run retention and return the result. Return None if another run is active or an error occurs. Errors
-    are logged.
-    """
+    """Run retention and return the result, or None after an error, which is logged. Raises JobTakenError."""
     lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
     try:
         if not lock.acquire():
-            return None
+            raise JobTakenError
     except redis.RedisError as error:
         log.warning("retention_not_run", problem=f"Redis cannot be reached: {error}")
         return None

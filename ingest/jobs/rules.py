@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Sequence
@@ -15,7 +16,7 @@ from ingest.adapters.alerting import rule_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
-from ingest.adapters.cluster.duty_records import record_stall
+from ingest.adapters.cluster.duty_records import record_postponement, record_stall, record_success
 from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert
@@ -91,7 +92,19 @@ def evaluate_due() -> float | None:
         _get_rule_claims(),
         _tenant_notifiers,
     )
-    return worker.evaluate_due()
+    pause_seconds = worker.evaluate_due()
+    record_evaluations(worker.completions, has_groups=pause_seconds != math.inf)
+    return pause_seconds
+
+
+def record_evaluations(completions: Sequence[bool], has_groups: bool) -> None:
+    """One complete group is a success, so that a single tenant's failing query does not make the duty overdue."""
+    client = processes.get_redis()
+    if any(completions) or not has_groups:
+        record_success(client, Duty.RULES)
+        record_postponement(client, Duty.RULES, is_postponed=False)
+    elif completions:
+        record_postponement(client, Duty.RULES, is_postponed=True)
 
 
 @singleton

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -22,13 +23,17 @@ class JobFailedError(Exception):
     """A task has not done all its work. The reason is already logged."""
 
 
+class JobTakenError(Exception):
+    """Another worker has the job's lock. That is neither a failure nor a success, because its run may yet hang."""
+
+
 @dataclass(frozen=True, slots=True)
 class Job:
     """A part of a periodic task. If it hangs, later tasks skip it and run their other jobs."""
 
     name: str
     runner: PeriodicRunner | CoalescingRunner
-    work: Callable[[], bool]  #: returns whether it has succeeded
+    work: Callable[[], bool]  #: returns whether it has succeeded, or raises JobTakenError
     duty: Duty | None = None
 
 
@@ -37,7 +42,8 @@ def run_jobs(*jobs: Job) -> None:
     successes: dict[str, bool] = {}
 
     def attempt(job: Job) -> None:
-        successes[job.name] = _attempt(job)
+        with suppress(JobTakenError):
+            successes[job.name] = _attempt(job)
 
     for job in jobs:
         job.runner.run(partial(attempt, job))
@@ -50,6 +56,8 @@ def run_jobs(*jobs: Job) -> None:
 def _attempt(job: Job) -> bool:
     try:
         has_succeeded = job.work()
+    except JobTakenError:
+        raise
     except Exception:  # the other jobs must still run
         log.exception("round_failed", job=job.name)
         return False

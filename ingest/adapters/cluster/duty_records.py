@@ -26,6 +26,19 @@ def record_success(client: redis.Redis, duty: Duty) -> None:
         log.debug("duty_not_recorded", duty=duty.value, error=str(error))
 
 
+def record_postponement(client: redis.Redis, duty: Duty, is_postponed: bool) -> None:
+    """Record whether the latest attempt has left its work for a retry by any worker. An error is logged."""
+    try:
+        client.hset(DUTIES_KEY, f"{duty}:postponed", str(int(is_postponed)))
+    except redis.RedisError as error:
+        log.debug("duty_not_recorded", duty=duty.value, error=str(error))
+
+
+def is_postponed(client: redis.Redis, duty: Duty) -> bool:
+    """Raises redis.RedisError."""
+    return client.hget(DUTIES_KEY, f"{duty}:postponed") == b"1"
+
+
 def record_stall(client: redis.Redis, duty: Duty, seconds: float, valid_seconds: float) -> None:
     """Record for how long this worker's work has been waiting, or with 0 that it no longer is.
 

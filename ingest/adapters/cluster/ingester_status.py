@@ -85,7 +85,8 @@ def uploads_duty(ingester: str, status: Mapping[str, Any], age_seconds: float) -
     """Return the state of an ingester's uploads. It is unknown for an ingester of an older version."""
     deadline = status.get("upload_deadline_seconds") or deadline_seconds(Duty.UPLOADS, settings.INGEST)
     success_age_seconds = _aged(status.get("upload_age_seconds"), age_seconds)
-    return DutyStatus(Duty.UPLOADS, deadline, success_age_seconds, status.get("upload_wait_seconds"), ingester)
+    waiting_seconds = _aged(status.get("upload_wait_seconds"), age_seconds)
+    return DutyStatus(Duty.UPLOADS, deadline, success_age_seconds, waiting_seconds, ingester)
 
 
 def _aged(seconds: float | None, age_seconds: float) -> float | None:

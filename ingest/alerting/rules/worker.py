@@ -154,6 +154,8 @@ class RuleWorker:
     claims: Claims = field(default_factory=Claims)
     #: Returns the notifiers that get only the given tenant's alerts. Raises RetryLaterError.
     tenant_notifiers: Callable[[str], Sequence[Notifier]] = lambda _: ()
+    #: For each group that this object has evaluated: whether that was complete, and not left for a retry.
+    completions: list[bool] = field(default_factory=list, init=False)
 
     def evaluate_due(self) -> float | None:
         """Evaluate all due groups, and return the seconds until the next group is due.
@@ -183,6 +185,7 @@ class RuleWorker:
                 raise
             except Exception:  # one failing group must not block the others
                 log.exception("rules_failed", tenant=stored.tenant, namespace=stored.namespace, group=stored.group.name)
+                self.completions.append(False)
             finally:
                 self.claims.done(stored)
             stored = self.claims.take(self.records)
@@ -209,6 +212,7 @@ class RuleWorker:
         # Save before notifying, so that a worker that has lost its lease sends nothing.
         if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
             return
+        self.completions.append(is_done)
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.remove_if_notified(stored, states)
         pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))

@@ -15,6 +15,7 @@ from ingest.adapters.catalogue.bucket_audit import BucketAudit
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application import installation
 from ingest.jobs.audit import audit_step
+from ingest.jobs.runs import JobTakenError
 from ingest.models import BlockRecord
 from ingest.storage.files.errors import BucketError
 from tests.django.catalogue.test_rebuild import key_of, meta
@@ -58,8 +59,10 @@ def test_any_worker_continues_the_sweep_which_then_rests_until_a_worker_starts(p
 
 def test_messages_that_piled_up_cause_one_step(positions: list[str], settings: Any) -> None:
     settings.INGEST = replace(settings.INGEST, retention_interval_seconds=60)
-    for _ in range(3):
-        audit_step()
+    audit_step()
+    for _ in range(2):
+        with pytest.raises(JobTakenError):
+            audit_step()
     assert positions == [""]
 
 

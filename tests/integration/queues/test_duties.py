@@ -22,7 +22,7 @@ from ingest.adapters.write_path.batch_writer import BatchWriter, PushMessage
 from ingest.adapters.write_path.stall_monitor import StallMonitor
 from ingest.alerting.rules.notifier import Notifier, Receiver, ReceiverUnavailableError
 from ingest.jobs import audit, checks, compaction, disks, periodic, retention, rules, ticks
-from ingest.jobs.runs import JobFailedError
+from ingest.jobs.runs import JobFailedError, JobTakenError
 from ingest.operations.duties import WORKER_DUTIES, Duty, DutyState, deadline_seconds
 from ingest.operations.facts import HealthFacts
 from ingest.operations.health_status import HealthState, judge
@@ -167,7 +167,7 @@ class Server:
         for _ in range(steps):
             self.seconds += seconds / steps
             for name, value in self.client.hgetall(DUTIES_KEY).items():
-                if not name.endswith(b":stall"):
+                if not name.endswith((b":stall", b":postponed")):
                     self.client.hset(DUTIES_KEY, name, float(value) - seconds / steps)
             self.run_everything()
 
@@ -231,6 +231,31 @@ def test_health_names_a_duty_by_its_deadline_and_recovers(installation, duty, fa
     for _ in range(2):  # a delivery is reported by the task after it
         installation.run_everything()
     assert judge(installation.facts()).state is HealthState.OK
+
+
+@pytest.mark.parametrize(("completions", "has_groups"), [([False, True], True), ([], False)])
+def test_rules_are_overdue_while_every_group_waits_for_a_retry(installation, completions, has_groups) -> None:
+    installation.run_everything()
+    rules.record_evaluations([False, False], has_groups=True)
+    rules.record_evaluations([], has_groups=True)
+    installation.pass_time(1.01 * deadline_seconds(Duty.RULES, settings.INGEST))
+    assert state_of(installation.facts(), Duty.RULES) is DutyState.OVERDUE
+    assert not installation.task_results[periodic.evaluate_rules]
+
+    rules.record_evaluations(completions, has_groups)
+    installation.run_everything()
+    assert state_of(installation.facts(), Duty.RULES) is DutyState.OK
+    assert installation.task_results[periodic.evaluate_rules]
+
+
+def test_a_job_that_another_worker_has_taken_is_neither_a_failure_nor_a_success(installation, monkeypatch) -> None:
+    def taken() -> None:
+        raise JobTakenError
+
+    monkeypatch.setattr(retention, "retain", taken)
+    installation.run_everything()
+    assert installation.task_results[periodic.retain]
+    assert state_of(installation.facts(), Duty.RETENTION) is DutyState.UNKNOWN
 
 
 def test_lost_records_mean_unknown_until_one_deadline_has_passed(installation, client) -> None:

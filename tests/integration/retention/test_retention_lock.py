@@ -13,6 +13,7 @@ import redis
 
 from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.jobs import retention
+from ingest.jobs.runs import JobTakenError
 from ingest.maintenance.retention.service import RetentionResult
 from tests.integration.ring.conftest import Server
 from tests.support.singletons import override
@@ -25,11 +26,11 @@ class Counted:
 
     def __init__(self) -> None:
         self.rounds = 0
-        self.meanwhile: list[RetentionResult | None] = []
 
     def round(self, budget_ns: int) -> RetentionResult:
         self.rounds += 1
-        self.meanwhile.append(retention.retain())
+        with pytest.raises(JobTakenError):
+            retention.retain()
         return RetentionResult()
 
 
@@ -55,7 +56,7 @@ def test_a_run_excludes_other_runs_until_it_ends(client: redis.Redis) -> None:
     with override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
         assert retention.retain() == RetentionResult()
         assert retention.retain() == RetentionResult()
-    assert (counted.rounds, counted.meanwhile) == (2, [None, None])
+    assert counted.rounds == 2
     assert not client.exists(RETENTION_KEY)
 
 
@@ -64,7 +65,8 @@ def test_the_lock_of_a_killed_worker_expires(client: redis.Redis) -> None:
     counted = Counted()
     assert client.lock(RETENTION_KEY, timeout=retention.LOCK_SECONDS, blocking=False).acquire()
     with override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
-        assert retention.retain() is None
+        with pytest.raises(JobTakenError):
+            retention.retain()
         assert 0 < client.pttl(RETENTION_KEY) <= retention.LOCK_SECONDS * 1000
         client.pexpire(RETENTION_KEY, 0)
         assert retention.retain() == RetentionResult()

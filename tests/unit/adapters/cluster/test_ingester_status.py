@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.adapters.cluster.ingester_status import PeriodicWork, StatusSnapshot, parsed, report_from_status
+from ingest.adapters.cluster.ingester_status import (
+    PeriodicWork,
+    StatusSnapshot,
+    parsed,
+    report_from_status,
+    uploads_duty,
+)
 from ingest.operations.facts import IngesterReport, Service
 
 TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
@@ -75,3 +81,8 @@ def test_a_redis_that_has_lost_its_data_is_no_sign_that_beat_is_down() -> None:
     for second in range(0, 64, 2):
         unavailable = work.away(status_snapshot(None), NOW_MS + 200_000 + 1000 * second)
         assert bool(unavailable) == (second > PATIENCE_SECONDS)
+
+
+def test_uploads_go_on_waiting_while_no_newer_status_arrives() -> None:
+    status = {"upload_wait_seconds": 140, "upload_deadline_seconds": 150}
+    assert [uploads_duty("ingester-0", status, age_seconds).is_overdue for age_seconds in (5, 20)] == [False, True]

@@ -17,6 +17,7 @@ from ingest.alerting.rules.groups import parse_group
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications, Receiver
 from ingest.alerting.rules.worker import Claims, RuleWorker, StoredRuleGroup
 from ingest.promql.evaluate import Range, Value
+from ingest.promql.series import QueryError
 
 NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
@@ -102,6 +103,10 @@ class Scene:
         self.seconds += self.takes_seconds
         if expr == "vector(0)":
             raise ZeroDivisionError
+        if expr == "vector(400)":
+            raise QueryError("many-to-many matching")
+        if expr == "vector(503)":
+            raise RetryLaterError("Too few ingesters have responded.")
         return np.ones(len(when.steps))
 
     def run(self, started_seconds: float = -math.inf) -> float | None:
@@ -109,7 +114,7 @@ class Scene:
             return AlertOrigin("", tenant, every_ms)
 
         with ThreadPoolExecutor(3) as lanes:
-            return RuleWorker(
+            self.worker = RuleWorker(
                 self.records,
                 self.ask,
                 lambda *_: None,
@@ -120,13 +125,21 @@ class Scene:
                 lambda: self.seconds,
                 started_seconds,
                 self.claims,
-            ).evaluate_due()
+            )
+            return self.worker.evaluate_due()
 
 
 def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
     records = Records([group("a"), group("b", "vector(0)"), group("c")])
     Scene(records).run()
     assert records.due_ms == {"a": NOW_MS + MINUTE_MS, "c": NOW_MS + MINUTE_MS}
+
+
+@pytest.mark.parametrize(("value", "is_complete"), [(1, True), (400, True), (503, False), (0, False)])
+def test_an_evaluation_is_complete_unless_it_needs_a_retry(value: int, is_complete: bool) -> None:
+    scene = Scene(Records([group("a", f"vector({value})")]))
+    scene.run()
+    assert scene.worker.completions == [is_complete]
 
 
 def test_receiver_is_notified_and_the_delivery_is_stored() -> None:
