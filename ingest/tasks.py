@@ -126,13 +126,13 @@ def compact_job(job: int) -> None:
     compaction.carry_out(job)
 
 
-@shared_task(name=READ_DEBUGINFO_TASK, ignore_result=True)
+@shared_task(name=READ_DEBUGINFO_TASK, ignore_result=True, throws=(JobFailedError,))
 def read_debuginfo(tenant: str, build_id: str) -> None:
     """Extract the symbols of an uploaded binary."""
     debuginfo.read(tenant, build_id)
 
 
-@shared_task(name=debuginfo.FETCH_TASK, ignore_result=True)
+@shared_task(name=debuginfo.FETCH_TASK, ignore_result=True, throws=(JobFailedError,))
 def fetch_debuginfo(tenant: str, build_id: str) -> None:
     """Fetch the debug information of a binary from the debuginfod server."""
     debuginfo.fetch(tenant, build_id)

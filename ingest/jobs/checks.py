@@ -64,6 +64,7 @@ _PATIENCE_SECONDS, _BACKGROUND_PATIENCE_SECONDS = 2.0, 3 * SLICE_SECONDS
 #: Checks count as stopped after this many intervals without a complete round.
 _OVERDUE_INTERVALS: Final = 5
 _INCIDENTS: Final = "incidents"
+_NOTIFYING_CHECKS: Final = tuple(check.name for check in CHECKS if check.lane is not Lane.BACKGROUND)
 
 
 def run_lanes(with_analysis: bool) -> bool:
@@ -79,6 +80,7 @@ def run_lanes(with_analysis: bool) -> bool:
         results.append(_run_lane(Lane.MINUTE, started))
         if len(started) > jobs_before:
             results.append(_run_lane(_INCIDENTS, started))
+        results.append(_does_each_check_succeed())
         if all(results):
             record_success(processes.get_redis(), Duty.CHECKS)
         results.append(_run_lane(Lane.BACKGROUND, started))
@@ -88,8 +90,14 @@ def run_lanes(with_analysis: bool) -> bool:
 
 def are_checks_running() -> bool:
     """Return whether the workers have lately run everything that can cause a message. Raises UnavailableError."""
-    checks = [check.name for check in CHECKS if check.lane is not Lane.BACKGROUND]
-    return finding_records.have_run((Lane.TICK, Lane.MINUTE, _INCIDENTS), checks, unix_ms() - _overdue_ms())
+    return finding_records.have_run((Lane.TICK, Lane.MINUTE, _INCIDENTS), _NOTIFYING_CHECKS, unix_ms() - _overdue_ms())
+
+
+def _does_each_check_succeed() -> bool:
+    """A check stores its errors instead of raising them. A success for one service is enough."""
+    with _retried_later():
+        return not finding_records.failing_everywhere(_NOTIFYING_CHECKS, unix_ms() - _overdue_ms())
+    return False
 
 
 @singleton

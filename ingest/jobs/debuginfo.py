@@ -13,6 +13,7 @@ from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.files.symbol_reader import make_symbols
 from ingest.application.debuginfo import can_read, enqueue, get_debug_uploads
 from ingest.clock import unix_ms
+from ingest.jobs.runs import JobFailedError
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError
@@ -23,10 +24,11 @@ log = structlog.get_logger(__name__)
 FETCH_TASK = "ingest.fetch_debuginfo"
 #: Maximum number of binaries requested from debuginfod per run.
 _FETCHES_PER_RUN = 5
+_NOT_FETCHED = "The debug file was not downloaded. See the worker's log."
 
 
 def read(tenant: str, build_id: str) -> None:
-    """Extract the symbols from an uploaded file. An error is logged, and the client may then upload the file again."""
+    """Extract the symbols from an uploaded file. Raises JobFailedError; the client may then upload the file again."""
     try:
         with tempfile.TemporaryDirectory(prefix="debuginfo-") as folder:
             get_debug_uploads().read(
@@ -34,6 +36,7 @@ def read(tenant: str, build_id: str) -> None:
             )
     except (BucketError, OSError, RuntimeError, UnavailableError) as error:
         log.warning("debuginfo_not_read", tenant=tenant, build_id=build_id, problem=str(error))
+        raise JobFailedError("The debug file was not read. See the worker's log.") from error
 
 
 def fetch_wanted() -> None:
@@ -48,7 +51,7 @@ def fetch_wanted() -> None:
 
 
 def fetch(tenant: str, build_id: str) -> None:
-    """Download a binary's debug information from debuginfod. Errors are logged."""
+    """Download a binary's debug information from debuginfod. Raises JobFailedError."""
     config, uploads = settings.INGEST, get_debug_uploads()
     try:
         with tempfile.NamedTemporaryFile(prefix="debuginfo-") as file:
@@ -60,7 +63,9 @@ def fetch(tenant: str, build_id: str) -> None:
         elif problem.reason in (Reason.NO_ANSWER, Reason.INTERNAL):
             log.warning("debuginfo_not_fetched", tenant=tenant, build_id=build_id, problem=problem.message)
             uploads.postpone(tenant, build_id, problem.message)
+            raise JobFailedError(_NOT_FETCHED)
         else:
             uploads.lack(tenant, build_id, problem.message)
     except (OSError, UnavailableError) as error:
         log.warning("debuginfo_not_fetched", tenant=tenant, build_id=build_id, problem=str(error))
+        raise JobFailedError(_NOT_FETCHED) from error

@@ -87,24 +87,23 @@ def evaluate_due() -> float | None:
         _about,
         _get_rule_lanes(),
         show_rule_delay,
+        record_evaluation,
         time.monotonic,
         _get_rules_started_seconds(),
         _get_rule_claims(),
         _tenant_notifiers,
     )
     pause_seconds = worker.evaluate_due()
-    record_evaluations(worker.completions, has_groups=pause_seconds != math.inf)
+    if pause_seconds == math.inf:  # there are no groups
+        record_postponement(processes.get_redis(), Duty.RULES, is_postponed=False)
     return pause_seconds
 
 
-def record_evaluations(completions: Sequence[bool], has_groups: bool) -> None:
-    """One complete group is a success, so that a single tenant's failing query does not make the duty overdue."""
-    client = processes.get_redis()
-    if any(completions) or not has_groups:
-        record_success(client, Duty.RULES)
-        record_postponement(client, Duty.RULES, is_postponed=False)
-    elif completions:
-        record_postponement(client, Duty.RULES, is_postponed=True)
+def record_evaluation(is_complete: bool) -> None:
+    """Each complete group is a success, so that neither a backlog nor one failing query makes the duty overdue."""
+    if is_complete:
+        record_success(processes.get_redis(), Duty.RULES)
+    record_postponement(processes.get_redis(), Duty.RULES, is_postponed=not is_complete)
 
 
 @singleton

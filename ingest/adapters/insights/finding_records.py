@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 import xxhash
 from django.db import transaction
-from django.db.models import Max
+from django.db.models import Max, Min
 
 from ingest.adapters.db.database import database
 from ingest.adapters.insights.earlier_findings import rows_of_blob
@@ -75,6 +75,14 @@ def have_run(lanes: Collection[str], checks: Collection[str], since_ms: int) -> 
         recent = CheckRecord.objects.filter(tried_ms__gte=since_ms)
         is_failing = recent.filter(name__in=checks, failing_ms__range=(1, since_ms)).exists()
         return not is_failing and recent.filter(tenant="", name__in=lanes).count() == len(lanes)
+
+
+def failing_everywhere(checks: Collection[str], since_ms: int) -> list[str]:
+    """Return those of ``checks`` that have run since a time, and whose last run failed for each of their subjects."""
+    with database(UnavailableError):
+        recent = CheckRecord.objects.filter(tried_ms__gte=since_ms, name__in=checks)
+        by_name = recent.order_by("name").values_list("name").annotate(Min("failing_ms"))
+        return [name for name, failing_ms in by_name if failing_ms]
 
 
 def delete_outdated(before_ms: int) -> None:

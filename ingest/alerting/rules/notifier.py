@@ -5,10 +5,12 @@ Each receiver has its own thread, so a receiver that hangs blocks neither the ot
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Protocol
 
 import msgspec
@@ -63,6 +65,14 @@ class StateStore(Protocol):
         """Schedule the group to run again soon, because a receiver was not notified."""
 
 
+class DeliveryOutcome(Enum):
+    """What became of a group's notifications at a receiver."""
+
+    DELIVERED = auto()  #: at least one
+    FAILED = auto()
+    SKIPPED = auto()  #: they are silenced, obsolete or claimed, which says nothing about the receiver
+
+
 class PendingNotifications:
     """The rule states from one evaluation of a group. They also record the notifications that receivers accepted."""
 
@@ -77,16 +87,17 @@ class PendingNotifications:
         """Return whether any notification is due for the receiver."""
         return any(any(self._due(state, receiver)) for state in self._states.values())
 
-    def tell(self, receiver: Receiver) -> None:
+    def tell(self, receiver: Receiver) -> DeliveryOutcome:
         """Send the due notifications to a receiver. A rejected notification does not stop the others.
 
         A silenced alert stays due while it fires, and is sent if it outlasts its silence. Raises
         ReceiverUnavailableError.
         """
         if not self.keeper.try_claim():
-            return
+            return DeliveryOutcome.SKIPPED
         silences = receiver.silences(self._origin)
         delivered: dict[str, Sequence[bool]] = {}
+        acceptances: list[bool] = []
         try:
             for key, state in list(self._states.items()):
                 chosen, settled = [], []
@@ -94,11 +105,16 @@ class PendingNotifications:
                     is_sent = is_wanted and not _is_silenced(alert, receiver.name, silences)
                     chosen += [alert] if is_sent else []
                     settled.append(is_sent or (is_wanted and alert.state is AlertState.RESOLVED))
-                if any(settled) and (not chosen or receiver.send(self._origin, chosen, self._now_ms)):
+                if chosen:
+                    acceptances.append(receiver.send(self._origin, chosen, self._now_ms))
+                if any(settled) and (not chosen or acceptances[-1]):
                     delivered[key] = settled
         finally:
             if delivered:
                 self._save_delivered(delivered, receiver.name)
+        if not acceptances:
+            return DeliveryOutcome.SKIPPED
+        return DeliveryOutcome.DELIVERED if any(acceptances) else DeliveryOutcome.FAILED
 
     def _save_delivered(self, delivered: Mapping[str, Sequence[bool]], receiver: str) -> None:
         with self._lock:  # other receivers' threads update the same states
@@ -120,8 +136,9 @@ class Notifier:
     def __init__(self, receiver: Receiver, clock_seconds: Callable[[], float] = time.monotonic) -> None:
         self.receiver = receiver
         self._clock_seconds = clock_seconds
-        self._stalled_since_seconds: float | None = None
-        self._dropped_seconds: float | None = None  # when the queue was dropped, unless it has been refilled since
+        self._stalled_since_seconds = 0.0
+        self._failed_seconds = -math.inf  # of the last failure since the last delivery
+        self._is_busy = False  # a notification is queued or being sent
         self._waiting: dict[Hashable, PendingNotifications] = {}
         self._is_closed = False
         self._changed = threading.Condition()
@@ -135,19 +152,15 @@ class Notifier:
         with self._changed:
             if not self.stall_seconds():
                 self._stalled_since_seconds = self._clock_seconds()
-            self._dropped_seconds = None
+            self._is_busy = True
             self._waiting[group] = pending
             self._changed.notify()
 
     def stall_seconds(self) -> float:
         """Return for how long notifications have been waiting without a delivery, or 0 if none is waiting."""
-        now_seconds, since_seconds, dropped_seconds = (
-            self._clock_seconds(),
-            self._stalled_since_seconds,
-            self._dropped_seconds,
-        )
-        is_obsolete = dropped_seconds is not None and now_seconds - dropped_seconds > _RETRY_WITHIN_SECONDS
-        return 0.0 if since_seconds is None or is_obsolete else now_seconds - since_seconds
+        with self._changed:
+            is_waiting = self._is_busy or self._awaits_retry()
+            return self._clock_seconds() - self._stalled_since_seconds if is_waiting else 0.0
 
     def close(self) -> None:
         """Drop the queued notifications and end the thread."""
@@ -162,22 +175,30 @@ class Notifier:
                 if self._is_closed:
                     return
                 pending = self._waiting.pop(next(iter(self._waiting)))
+            outcome = DeliveryOutcome.FAILED
             try:
-                pending.tell(self.receiver)
+                outcome = pending.tell(self.receiver)
             except ReceiverUnavailableError:
                 self._leave(pending)
             except Exception:  # this is the receiver's only thread, so it must survive for the next group
                 log.exception("alerts_not_told", receiver=self.receiver.name)
-                self._dropped_seconds = self._clock_seconds()
-            else:
-                with self._changed:
-                    self._stalled_since_seconds = self._clock_seconds() if self._waiting else None
+            self._record(outcome)
+
+    def _record(self, outcome: DeliveryOutcome) -> None:
+        with self._changed:
+            self._is_busy = bool(self._waiting)
+            if outcome is DeliveryOutcome.FAILED:
+                self._failed_seconds = self._clock_seconds()
+            elif outcome is DeliveryOutcome.DELIVERED or not self._awaits_retry():
+                self._failed_seconds, self._stalled_since_seconds = -math.inf, self._clock_seconds()
+
+    def _awaits_retry(self) -> bool:
+        return self._clock_seconds() - self._failed_seconds <= _RETRY_WITHIN_SECONDS
 
     def _leave(self, pending: PendingNotifications) -> None:
         with self._changed:
             left = [pending, *self._waiting.values()]
             self._waiting.clear()
-            self._dropped_seconds = self._clock_seconds()
         for one in left:
             one.keeper.try_again()
 

@@ -149,13 +149,12 @@ class RuleWorker:
     about: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
     lanes: Executor  #: threads for all groups but the first
     show_delay: Callable[[float], None]  #: records how many seconds after its due time a group finished
+    record_evaluation: Callable[[bool], None]  #: takes whether a group is complete, and not left for a retry
     seconds: Callable[[], float] = time.monotonic
     started_seconds: float = -math.inf  #: process start time on the ``seconds`` clock
     claims: Claims = field(default_factory=Claims)
     #: Returns the notifiers that get only the given tenant's alerts. Raises RetryLaterError.
     tenant_notifiers: Callable[[str], Sequence[Notifier]] = lambda _: ()
-    #: For each group that this object has evaluated: whether that was complete, and not left for a retry.
-    completions: list[bool] = field(default_factory=list, init=False)
 
     def evaluate_due(self) -> float | None:
         """Evaluate all due groups, and return the seconds until the next group is due.
@@ -185,7 +184,7 @@ class RuleWorker:
                 raise
             except Exception:  # one failing group must not block the others
                 log.exception("rules_failed", tenant=stored.tenant, namespace=stored.namespace, group=stored.group.name)
-                self.completions.append(False)
+                self.record_evaluation(False)
             finally:
                 self.claims.done(stored)
             stored = self.claims.take(self.records)
@@ -212,7 +211,7 @@ class RuleWorker:
         # Save before notifying, so that a worker that has lost its lease sends nothing.
         if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
             return
-        self.completions.append(is_done)
+        self.record_evaluation(is_done)
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.remove_if_notified(stored, states)
         pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))

@@ -63,6 +63,12 @@ def test_checks_have_run_unless_a_lane_is_late_or_one_keeps_failing() -> None:
     assert [finding_records.have_run(["tick", "minute"], ["down"], since) for since in (50, 70)] == [True, False]
 
 
+def test_a_check_fails_everywhere_unless_it_has_lately_succeeded_for_a_subject() -> None:
+    failed = CheckRow(CheckKey("down", "shop"), tried_ms=100, failing_ms=60)
+    save(FindingsState(), failed, CheckRow(CheckKey("down", "billing"), tried_ms=80))
+    assert [finding_records.failing_everywhere(["down"], since) for since in (70, 90, 110)] == [[], ["down"], []]
+
+
 def test_the_findings_of_the_previous_version_stay_until_their_checks_run() -> None:
     AttentionRecord.objects.create(tenant=TENANT, state=STORED["state"])
     before = finding_records.read_state(TENANT)

@@ -20,7 +20,7 @@ from ingest.adapters.cluster.ring_view import publish_status
 from ingest.adapters.redis.keys import DUTIES_KEY
 from ingest.adapters.write_path.batch_writer import BatchWriter, PushMessage
 from ingest.adapters.write_path.stall_monitor import StallMonitor
-from ingest.alerting.rules.notifier import Notifier, Receiver, ReceiverUnavailableError
+from ingest.alerting.rules.notifier import DeliveryOutcome, Notifier, Receiver, ReceiverUnavailableError
 from ingest.jobs import audit, checks, compaction, disks, periodic, retention, rules, ticks
 from ingest.jobs.runs import JobFailedError, JobTakenError
 from ingest.operations.duties import WORKER_DUTIES, Duty, DutyState, deadline_seconds
@@ -81,6 +81,7 @@ class Server:
             (checks, "_overdue_ms", lambda: 0),
             (checks, "_PATIENCE_SECONDS", 1.0),
             (checks.finding_records, "record_round", lambda *_: None),
+            (checks.finding_records, "failing_everywhere", lambda *_: []),
             (compaction, "get_compaction_scope", lambda: SimpleNamespace(next_days=list)),
             (compaction, "_due", lambda _: self.work(Duty.COMPACTION, [])),
             (compaction, "OrmCompaction", lambda: SimpleNamespace(jobs=list)),
@@ -151,15 +152,15 @@ class Server:
     def _notify(self) -> None:
         has_ended = threading.Event()
 
-        def tell(_receiver) -> None:
+        def tell(_receiver) -> DeliveryOutcome:
             self.work(Duty.NOTIFICATIONS, error=ReceiverUnavailableError)
             has_ended.set()
+            return DeliveryOutcome.DELIVERED
 
         keeper = SimpleNamespace(try_again=has_ended.set)
         self.notifier.take("group", SimpleNamespace(is_for=lambda _: True, tell=tell, keeper=keeper))
         assert has_ended.wait(60)
-        if self.broken is not Duty.NOTIFICATIONS:
-            wait_for(lambda: self.notifier._stalled_since_seconds is None, 30, "the delivery is recorded")
+        wait_for(lambda: not self.notifier._is_busy, 30, "the outcome is recorded")
 
     def pass_time(self, seconds) -> None:
         """Let time pass in steps that are too short for a gap between ticks, and run everything after each."""
@@ -233,19 +234,25 @@ def test_health_names_a_duty_by_its_deadline_and_recovers(installation, duty, fa
     assert judge(installation.facts()).state is HealthState.OK
 
 
-@pytest.mark.parametrize(("completions", "has_groups"), [([False, True], True), ([], False)])
-def test_rules_are_overdue_while_every_group_waits_for_a_retry(installation, completions, has_groups) -> None:
+def test_rules_are_overdue_while_every_group_waits_for_a_retry(installation) -> None:
     installation.run_everything()
-    rules.record_evaluations([False, False], has_groups=True)
-    rules.record_evaluations([], has_groups=True)
+    rules.record_evaluation(is_complete=False)
     installation.pass_time(1.01 * deadline_seconds(Duty.RULES, settings.INGEST))
     assert state_of(installation.facts(), Duty.RULES) is DutyState.OVERDUE
     assert not installation.task_results[periodic.evaluate_rules]
 
-    rules.record_evaluations(completions, has_groups)
+    rules.record_evaluation(is_complete=True)
     installation.run_everything()
     assert state_of(installation.facts(), Duty.RULES) is DutyState.OK
     assert installation.task_results[periodic.evaluate_rules]
+
+
+def test_checks_are_overdue_while_one_fails_for_every_service(installation, monkeypatch) -> None:
+    monkeypatch.setattr(checks.finding_records, "failing_everywhere", lambda *_: ["rises"])
+    installation.run_everything()
+    installation.pass_time(1.01 * deadline_seconds(Duty.CHECKS, settings.INGEST))
+    assert state_of(installation.facts(), Duty.CHECKS) is DutyState.OVERDUE
+    assert not installation.task_results[periodic.judge_findings]
 
 
 def test_a_job_that_another_worker_has_taken_is_neither_a_failure_nor_a_success(installation, monkeypatch) -> None:

@@ -23,6 +23,7 @@ from ingest.alerting.rules.notifier import (
     shut_down,
 )
 from ingest.alerting.rules.silences import Silence, matchers_of
+from tests.support.cluster.cluster import wait_for
 
 MINUTE_MS = 60_000
 ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
@@ -183,3 +184,28 @@ def test_a_shutdown_records_the_delivery_in_flight_and_starts_no_other() -> None
     assert began.wait(TIMEOUT_SECONDS)
     shut_down(notifiers.all(), TIMEOUT_SECONDS)
     assert (chat.received, [store.saved.is_set() for store in stores]) == (["f"], [True, False])
+
+
+@pytest.mark.parametrize(
+    ("attempts", "stall_seconds"),
+    [
+        ("down claimed down claimed", 240),
+        ("rejected rejected claimed", 180),
+        ("down accepted", 0),
+        ("down accepted down", 60),
+        ("claimed claimed", 0),
+        ("down claimed claimed", 0),  # another worker has sent it
+    ],
+)
+def test_an_attempt_that_sends_nothing_does_not_end_a_stall(attempts: str, stall_seconds: int) -> None:
+    chat, seconds = Chat(), 0
+    notifier = Notifier(Receiver("chat", None, chat.send), lambda: seconds)
+    for attempt in attempts.split():
+        chat.is_there = lambda attempt=attempt: attempt != "down"
+        chat.error = "Busy" if attempt == "rejected" else ""
+        store = StateRecorder(is_newest=attempt != "claimed")
+        notifier.take("group", PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
+        wait_for(lambda: not notifier._is_busy, TIMEOUT_SECONDS, "the attempt has ended")
+        seconds += 60
+    shut_down([notifier], TIMEOUT_SECONDS)
+    assert notifier.stall_seconds() == stall_seconds

@@ -86,6 +86,7 @@ class Scene:
     queries: list[str] = field(default_factory=list)
     received: list[str] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
+    completions: list[bool] = field(default_factory=list)
     claims: Claims = field(default_factory=Claims)
 
     def __post_init__(self) -> None:
@@ -114,7 +115,7 @@ class Scene:
             return AlertOrigin("", tenant, every_ms)
 
         with ThreadPoolExecutor(3) as lanes:
-            self.worker = RuleWorker(
+            return RuleWorker(
                 self.records,
                 self.ask,
                 lambda *_: None,
@@ -122,11 +123,11 @@ class Scene:
                 about,
                 lanes,
                 self.delays.append,
+                self.completions.append,
                 lambda: self.seconds,
                 started_seconds,
                 self.claims,
-            )
-            return self.worker.evaluate_due()
+            ).evaluate_due()
 
 
 def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
@@ -139,7 +140,7 @@ def test_every_group_is_evaluated_though_one_has_a_defect() -> None:
 def test_an_evaluation_is_complete_unless_it_needs_a_retry(value: int, is_complete: bool) -> None:
     scene = Scene(Records([group("a", f"vector({value})")]))
     scene.run()
-    assert scene.worker.completions == [is_complete]
+    assert scene.completions == [is_complete]
 
 
 def test_receiver_is_notified_and_the_delivery_is_stored() -> None:
