@@ -15,8 +15,10 @@ def _hook_multiprocessing(profiler: ProcessProfiler, util: Any) -> None:
 
     def note_error() -> None:
         error = sys.exception()
-        caught_at = None if error is None else error.__traceback__
-        if error is not None and caught_at is not None and caught_at.tb_frame.f_globals is vars(util.process):
+        if error is None or isinstance(error, KeyboardInterrupt):  # Ctrl-C reaches every child, and is no crash
+            return
+        caught_at = error.__traceback__
+        if caught_at is not None and caught_at.tb_frame.f_globals is vars(util.process):
             profiler.note_fatal_error(error)
 
     def begin_child() -> None:

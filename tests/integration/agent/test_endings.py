@@ -173,9 +173,10 @@ def test_every_crash_is_a_failed_run_or_a_death(receiver: ProfileReceiver, role:
     assert receiver.total("deaths") <= 1
 
 
-def test_the_exit_status_of_a_child_is_no_death(receiver: ProfileReceiver) -> None:
-    code = "import multiprocessing as mp; child = mp.Process(target=sys.exit, args=[3]); child.start(); child.join()"
-    receiver.profile(python(code))
+@pytest.mark.parametrize("end", ["raise SystemExit(3)", "raise KeyboardInterrupt"])
+def test_a_child_that_exits_or_is_interrupted_is_no_death(receiver: ProfileReceiver, end: str) -> None:
+    code = f"import multiprocessing as mp; child = mp.Process(target=exec, args=[{end!r}]); child.start(); child.join()"
+    assert run([*receiver.phlare_run(), *python(code)]).returncode == 0
     wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
 
     assert receiver.select("deaths") == []
