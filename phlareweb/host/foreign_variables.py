@@ -6,12 +6,15 @@ docs/reference/configuration.md lists them. When a pin in requirements.txt chang
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from importlib.util import resolve_name
 from pathlib import Path
 from typing import Final
 
 _SETTINGS_MODULE: Final = "phlareweb.settings"
+_OUR_SETTINGS: Final = re.compile(r"phlareweb\.settings|from phlareweb import .*\bsettings\b")
+_STAR_IMPORT: Final = re.compile(r"\bfrom +([\w.]+) +import +\*")
 
 _IGNORED: Final = (
     # Celery prefers these to any setting, and every option of its commands has one, such as CELERY_WORKER_QUEUES.
@@ -37,7 +40,7 @@ _HONOURED: Final = (
 )
 
 
-def foreign_variables(environment: Mapping[str, str], import_path: Iterable[str]) -> list[str]:
+def foreign_variables(environment: Mapping[str, str], import_path: Sequence[str]) -> list[str]:
     """Return the sorted names of the variables that a server process must ignore."""
     ignored, honoured = re.compile("|".join(_IGNORED)), re.compile("|".join(_HONOURED))
     names = [name for name in environment if ignored.fullmatch(name) and not honoured.fullmatch(name)]
@@ -47,11 +50,30 @@ def foreign_variables(environment: Mapping[str, str], import_path: Iterable[str]
     return sorted(names)
 
 
-def _extends_our_settings(module: str, import_path: Iterable[str]) -> bool:
-    """Return whether a module's source names our settings. Importing it would run the other application's code."""
+def _extends_our_settings(module: str, import_path: Sequence[str]) -> bool:
+    """Return whether a module names our settings, itself or through a chain of ``import *``.
+
+    The sources are only read, because importing them would run the other application's code.
+    """
+    pending, seen = [module], set()
+    while pending:
+        name = pending.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        source, package = _source_and_package(name, import_path)
+        if name == _SETTINGS_MODULE or _OUR_SETTINGS.search(source):
+            return True
+        with suppress(ImportError):  # a relative import beyond the top-level package
+            pending += [resolve_name(imported, package) for imported in _STAR_IMPORT.findall(source)]
+    return False
+
+
+def _source_and_package(module: str, import_path: Sequence[str]) -> tuple[str, str]:
+    """Both are empty if the module is not found."""
     stem = module.replace(".", "/")
     for folder in import_path:
-        for name in (f"{stem}/__init__.py", f"{stem}.py"):
+        for file, package in ((f"{stem}/__init__.py", module), (f"{stem}.py", module.rpartition(".")[0])):
             with suppress(OSError):
-                return _SETTINGS_MODULE.encode() in Path(folder, name).read_bytes()
-    return False
+                return Path(folder, file).read_text("utf-8", errors="replace"), package
+    return "", ""

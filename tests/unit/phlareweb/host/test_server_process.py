@@ -125,12 +125,20 @@ def test_a_profiled_program_keeps_its_variables(tmp_path: Path) -> None:
         ("site/settings.py", "from phlareweb.settings import *", []),
         ("site/settings/__init__.py", "from phlareweb.settings import *", []),
         ("site/settings.py", "INSTALLED_APPS = ['phlareweb.agent']", ["DJANGO_SETTINGS_MODULE"]),
+        ("site/settings.py", "from phlareweb import settings", []),
+        ("site/settings.py", "from .base import *", []),
+        ("site/settings/__init__.py", "from ..base import *", []),
+        ("site/settings.py", "from site.base import *", []),
+        ("site/settings.py", "from .settings import *", ["DJANGO_SETTINGS_MODULE"]),
+        ("site/settings.py", "from ...base import *", ["DJANGO_SETTINGS_MODULE"]),
         ("elsewhere.py", "from phlareweb.settings import *", ["DJANGO_SETTINGS_MODULE"]),
     ],
 )
 def test_a_settings_module_is_used_only_if_it_extends_ours(
     file: str, source: str, expected: list[str], tmp_path: Path
 ) -> None:
+    (tmp_path / "site").mkdir()
+    (tmp_path / "site/base.py").write_text("from phlareweb.settings import *")
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / file).write_text(source)
     assert foreign_variables({"DJANGO_SETTINGS_MODULE": "site.settings"}, [str(tmp_path)]) == expected
