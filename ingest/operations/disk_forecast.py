@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 from ingest.text.units import counted, quantity
@@ -19,6 +20,9 @@ HOURS_PER_DAY: Final = 24
 MIN_HOURS: Final = 6
 #: The shipped alert has the same threshold.
 WARNING_DAYS: Final = 7
+#: An operator has added space if one hour gains this share of the free space, and this multiple of the day's losses.
+#: A daily clean-up gains only about as much as the day has lost.
+_ADDED_SHARE, _ADDED_LOSSES = 0.1, 1.5
 
 SPACE_ADVICE: Final = (
     'Profiles are retained forever by default: "phlareweb tenant set TENANT retention-period 30d" limits that. To get '
@@ -72,10 +76,20 @@ def advice_for(forecasts: Sequence[DiskForecast]) -> str:
 
 def forecast_disk(name: str, hours: Sequence[DiskHour]) -> DiskForecast:
     """Return the forecast for a disk. ``hours`` is ascending and may have gaps. The last one is the current hour."""
-    *complete, current = hours
+    *complete, current = _since_space_was_added(hours)
     if not complete or complete[-1].hour - complete[0].hour < MIN_HOURS:
         return DiskForecast(name, current.last_free_bytes, None)
     last = complete[-1]
     first = next((hour for hour in reversed(complete) if last.hour - hour.hour >= HOURS_PER_DAY), complete[0])
     growth = (first.peak_free_bytes - last.peak_free_bytes) * HOURS_PER_DAY // (last.hour - first.hour)
     return DiskForecast(name, current.last_free_bytes, growth)
+
+
+def _since_space_was_added(hours: Sequence[DiskHour]) -> Sequence[DiskHour]:
+    """Leave out the hours before space was freed or the disk was enlarged, which would hide a day's growth."""
+    gains = [later.peak_free_bytes - earlier.peak_free_bytes for earlier, later in pairwise(hours)]
+    losses = -sum(gain for gain in gains[-HOURS_PER_DAY:] if gain < 0)
+    for index in reversed(range(len(gains))):
+        if gains[index] > max(_ADDED_SHARE * hours[index].peak_free_bytes, _ADDED_LOSSES * losses):
+            return hours[index + 1 :]
+    return hours

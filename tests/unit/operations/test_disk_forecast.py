@@ -53,3 +53,18 @@ def test_the_summary_rounds_the_days_down(free_gib: int, growth_gib: int | None,
     forecast = DiskForecast("disk", free_gib * GIB, growth_gib and growth_gib * GIB)
     assert forecast.summary.endswith(ending)
     assert forecast.is_urgent is is_urgent
+
+
+def hours_with(free_gib: list[int]) -> list[DiskHour]:
+    return [DiskHour(hour, free * GIB, free * GIB) for hour, free in enumerate(free_gib)]
+
+
+@pytest.mark.parametrize("hours_since", range(30))
+def test_added_space_does_not_hide_the_growth(hours_since: int) -> None:
+    hours = hours_with([40 - hour + 50 * (hour >= 30) for hour in range(31 + hours_since)])
+    assert forecast_disk("disk", hours).growth_bytes_per_day == (24 * GIB if hours_since > MIN_HOURS else None)
+
+
+@pytest.mark.parametrize("now", range(26, 50))
+def test_what_a_daily_clean_up_frees_is_no_growth(now: int) -> None:
+    assert forecast_disk("disk", hours_with([40 - hour % 24 for hour in range(now)])).growth_bytes_per_day == 0
