@@ -10,6 +10,8 @@ import time
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 
 PARTS = 4
+#: Global, because malloc may retain freed memory, which the last snapshot would then show without a stack.
+LEAKED: list[bytes] = []
 
 
 def burn(seconds: float) -> None:
@@ -113,10 +115,9 @@ def allocating(seconds: float) -> None:
 
 def leaking(seconds: float) -> None:
     """One function keeps what it takes until the program ends."""
-    kept: list[bytes] = []
 
     def leak() -> None:
-        kept.extend(bytes(1000) for _ in range(1000))
+        LEAKED.extend(bytes(1000) for _ in range(1000))
 
     end = time.monotonic() + seconds
     while time.monotonic() < end:
