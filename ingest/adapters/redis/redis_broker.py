@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 import kombu.transport.redis
@@ -60,9 +59,16 @@ class Transport(kombu.transport.redis.Transport):
     _leave_event_loop: Callable[[], None] | None = None
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
-        earlier = set(loop.on_tick)
+        earlier_callbacks, earlier_timers = set(loop.on_tick), _timers_of(loop)
         super().register_with_event_loop(connection, loop)
-        self._leave_event_loop = partial(loop.on_tick.difference_update, loop.on_tick - earlier)
+        callbacks, timers = loop.on_tick - earlier_callbacks, _timers_of(loop) - earlier_timers
+
+        def leave() -> None:
+            loop.on_tick.difference_update(callbacks)
+            for timer in timers:
+                timer.cancel()
+
+        self._leave_event_loop = leave
 
     def close_connection(self, connection: Any) -> None:
         """Also leave the event loop. A reconnect has a new transport, and the loop would call the old ones for ever."""
@@ -80,3 +86,7 @@ class Transport(kombu.transport.redis.Transport):
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         """Return the URL for logs."""
         return uri if include_password else str(maybe_sanitize_url(uri, mask))
+
+
+def _timers_of(loop: Any) -> set[Any]:
+    return {scheduled.entry for scheduled in loop.timer.queue}
