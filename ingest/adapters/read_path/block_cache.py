@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -67,7 +67,7 @@ class BlockCache:
         opened is added to ``damaged`` as ``ulid reason``. If a download fails for a reason other than the block itself,
         the ULID is added to ``unreachable``.
         """
-        for ref in refs:
+        for ref in self._with_prefetch(refs):
             with self._pinned(ref.part_id, set() if unreachable is None else unreachable):
                 try:
                     block = self._block(ref)
@@ -87,6 +87,26 @@ class BlockCache:
         self._samples.evict(part_id)
         if isinstance(self._source, BlockCopies):
             self._source.remove(part_id)
+
+    def _with_prefetch(self, refs: Sequence[BlockRef]) -> Iterator[BlockRef]:
+        """Yield the references. The files that one sum block needed are prefetched for the following ones.
+
+        Days resemble each other, and a year of them has thousands of small files. One at a time, their latencies would
+        exceed the deadline of a query.
+        """
+        copies = self._source
+        if not (isinstance(copies, BlockCopies) and all(ref.has_sums for ref in refs)):
+            yield from refs
+            return
+        prefetched: set[str] = set()
+        with ExitStack() as pending:
+            for index, ref in enumerate(refs):
+                known = prefetched.union(copies.files_of(ref.part_id))
+                yield ref
+                if names := [name for name in copies.files_of(ref.part_id) if name not in known]:
+                    prefetched.update(names)
+                    for later in refs[index + 1 :]:
+                        pending.callback(copies.prefetch(later, names).cancel)
 
     @contextmanager
     def _pinned(self, part_id: str, unreachable: set[str]) -> Iterator[None]:

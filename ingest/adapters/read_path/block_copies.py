@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 import threading
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +15,9 @@ from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
+
+#: Enough for the other blocks of two slices of sums.
+_PREFETCH_THREADS = 14
 
 
 @dataclass(slots=True)
@@ -34,6 +38,7 @@ class BlockCopies:
         self._copies: OrderedDict[str, BlockCopy] = OrderedDict()
         self._size_bytes = 0
         self._lock = threading.Lock()
+        self._prefetchers = ThreadPoolExecutor(_PREFETCH_THREADS, "prefetch")
         shutil.rmtree(folder, ignore_errors=True)  # a crash may have left incomplete files
         folder.mkdir(parents=True, exist_ok=True)
 
@@ -60,6 +65,20 @@ class BlockCopies:
             with copy.downloading:
                 if name not in copy.sizes:
                     self._download(ref, name, copy)
+
+    def files_of(self, part_id: str) -> list[str]:
+        """Return the names of a block's complete files, in the order of their downloads."""
+        with self._lock:
+            return list(self._copies[part_id].sizes) if part_id in self._copies else []
+
+    def prefetch(self, ref: BlockRef, names: Sequence[str]) -> Future[None]:
+        """Download files in the background. The first error ends that, and the reader then makes its own attempt."""
+
+        def fetch_all() -> None:
+            for name in names:
+                self.fetch(ref, name)
+
+        return self._prefetchers.submit(fetch_all)
 
     def remove(self, part_id: str) -> None:
         """Delete a block's files, unless another query is reading them."""

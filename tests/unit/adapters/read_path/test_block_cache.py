@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -164,3 +165,35 @@ def test_files_are_downloaded_on_demand_and_only_a_missing_one_is_damage(tmp_pat
         assert execute_read(merge, cache.each([ref], [], unreachable)).damaged
     assert bool(unreachable) != isinstance(error, ObjectNotFoundError)
     assert execute_read(merge, cache.each([ref], [])).rows == 1
+
+
+def uploaded_sums(folder: Path, bucket: MemoryBucket, number: int) -> BlockRef:
+    ref = uploaded(folder, bucket, number)
+    bucket.objects[f"team-a/{ref.part_id}/sums.json"] = bucket.objects.pop(f"team-a/{ref.part_id}/meta.json")
+    return BlockRef(ref.part_id, ref.tenant, ref.prefix, ref.size_bytes, has_sums=True)
+
+
+def test_the_files_that_one_sum_block_needed_are_downloaded_concurrently_for_the_others(tmp_path: Path) -> None:
+    downloads, all_others = [], threading.Barrier(3)
+
+    def before(operation: str, key: str) -> None:
+        if operation == "download":
+            downloads.append(key)
+            if refs[0].part_id not in key:
+                all_others.wait(30)
+
+    bucket = MemoryBucket(before)
+    refs = [uploaded_sums(tmp_path / "written", bucket, number) for number in range(4)]
+    cache = BlockCache(bucket, None, tmp_path / "copies", 1 << 30)
+    assert readable(cache.each(refs, [])) == [ref.part_id for ref in refs]
+    needed = [f"team-a/{ref.part_id}/{name}" for ref in refs for name in ("series.parquet", "sums.json")]
+    assert sorted(downloads) == needed
+
+
+def test_a_sum_block_whose_prefetch_fails_is_named_and_the_others_are_read(tmp_path: Path) -> None:
+    bucket, damaged = MemoryBucket(), []
+    first, missing, last = refs = [uploaded_sums(tmp_path / "written", bucket, number) for number in range(3)]
+    del bucket.objects[f"team-a/{missing.part_id}/sums.json"]
+    cache = BlockCache(bucket, None, tmp_path / "copies", 1 << 30)
+    assert readable(cache.each(refs, damaged)) == [first.part_id, last.part_id]
+    assert [note.split(" ")[0] for note in damaged] == [missing.part_id]
