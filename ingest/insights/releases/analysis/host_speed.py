@@ -1,6 +1,6 @@
 """Estimates how much a busy host has prolonged calls, from the other handlers, which serve as controls.
 
-An excuse needs as much evidence as an accusation. So the change of a control counts only if it exceeds its own
+Noise in a control must not hide a regression. So the change of a control counts only if it exceeds its own
 uncertainty, and the more uncertain it is, the less it weighs.
 """
 
