@@ -1,27 +1,34 @@
-"""No push or query leaves memory, threads or descriptors behind in any process of a real server.
+"""No routine operation leaves memory, threads or descriptors behind in any process of a real server.
 
-Each operation is repeated in three equal windows, the first of which is a warm-up. What grows in both of the others is
-retained. What a background thread happens to hold at one count is released by the next, and so does not count.
+Each operation is repeated in equal windows. A leak grows in every window. A pool or a lazy import stops growing, and
+what a background thread happens to hold at one count is released by a later one.
 """
 
 from __future__ import annotations
 
 import itertools
+import operator
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import reduce
 from pathlib import Path
 from urllib.parse import urlencode
 
 import psutil
 import pytest
+import redis
+from django.conf import settings
 
+from ingest.adapters.redis.keys import GENERAL_QUEUE
+from ingest.adapters.redis.task_publisher import send_task
 from ingest.api.proto import profile_pb2
 from ingest.profiles.call_types import CPU_TIME
+from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster import allocation_probe
-from tests.support.cluster.allocation_probe import DESCRIPTORS, THREADS, census
+from tests.support.cluster.allocation_probe import DESCRIPTORS, THREADS, census, unfinished_tasks
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.marked_samples import marked_sample
@@ -30,12 +37,8 @@ from tests.support.drill.recording import load
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 MAX_BYTES_PER_REPETITION = 10
-#: Rare events, such as a new label of a metric, also allocate a little. This matters only for slow operations.
-MIN_BYTES = 1000
-#: Something that is released by a timer may stay for this long.
-RELEASE_SECONDS = 45
-#: A pool may open a few more threads or connections until it reaches its limit.
-MAX_HANDLES_PER_WINDOW = 3
+#: Only a leak takes this many. Pools fill within a few, and cancelled timers are released within half a minute.
+MAX_WINDOWS = 40
 #: The files that allocate the entries of caches that the probe cannot empty, each with the cache's limit.
 CACHES = {
     "django/db/backends/sqlite3/base.py": "sqlite3 retains weak references to 200 cursors per connection",
@@ -47,6 +50,13 @@ SETTINGS = {
     "PHLARE_UPLOAD_INTERVAL_SECONDS": "1",
     "PHLARE_LIMIT_OUT_OF_ORDER_WINDOW": "1h",
 }
+#: So that work is due whenever its task arrives.
+FREQUENT_WORK = {
+    "PHLARE_TICK_SECONDS": "0.5",
+    "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
+    "PHLARE_COMPACTION_INTERVAL_SECONDS": "1",
+}
+_pages = itertools.cycle(("/overview", "/service", "/ring", "/api/v1/status", "/metrics"))
 _numbers = itertools.count()
 _READS = ("flamegraph", "timeline", "top", "profile", "heatmap", "labels", "labels/host/values", "series", "calls")
 _read_paths = itertools.cycle(("/prometheus/api/v1/query", *(f"/api/v1/{path}" for path in _READS)))
@@ -57,6 +67,7 @@ class Scene:
     cluster: Cluster
     service: str  #: of the recorded uploads
     pids: dict[str, int]
+    client: redis.Redis
 
     def get(self, path: str, **parameters: str) -> None:
         # A range that ends now differs with each request, so no cache of results can hide a leak.
@@ -73,16 +84,20 @@ class Scene:
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[Scene]:
+def running(folder: Path, **variables: str) -> Iterator[Scene]:
     """Run a server that has one minute of a real service's uploads."""
     single = ("--ingesters=1", "--zones=1", "--replication-factor=1")
-    environment = SETTINGS | allocation_probe.install(folder)
+    environment = SETTINGS | variables | allocation_probe.install(folder)
     cluster = Cluster(folder / "data", arguments=single, environment=environment)
     cluster.start()
     try:
         service = push_recording(cluster)
         # Of a role's processes, the deepest one does the work.
-        yield Scene(cluster, service, {role: max(cluster.pids(role), key=_depth) for role in ROLES})
+        pids = {role: max(cluster.pids(role), key=_depth) for role in ROLES}
+        with redis.Redis(unix_socket_path=str(redis_socket(cluster.data_dir))) as client:
+            scene = Scene(cluster, service, pids, client)
+            count_all(scene)  # begins the tracing
+            yield scene
     finally:
         cluster.kill_everything()
 
@@ -137,38 +152,70 @@ def read(scene: Scene) -> None:
     scene.get(path, query="count(marked)" if "prometheus" in path else query)
 
 
-def leaks_of(counts: Sequence[Counter[str]], repetitions: int) -> dict[str, int]:
-    """Return what has grown too much in both windows between three counts, with its smaller growth."""
-    growth = (counts[1] - counts[0]) & (counts[2] - counts[1])
-    max_bytes = max(MIN_BYTES, MAX_BYTES_PER_REPETITION * repetitions)
-    limits = dict.fromkeys((THREADS, DESCRIPTORS), MAX_HANDLES_PER_WINDOW)
-    return {name: more for name, more in growth.items() if more > limits.get(name, max_bytes) and not is_cached(name)}
+def view(scene: Scene) -> None:
+    """Request the next page."""
+    scene.get(next(_pages), service=scene.service)
 
 
-def assert_nothing_is_retained(scene: Scene, repetitions: int, run_window: Callable[[], object]) -> None:
-    counts: dict[str, list[Counter[str]]] = {role: [] for role in ROLES}
-    for pid in scene.pids.values():
-        census(pid)  # so that the warm-up is traced
-    for _ in range(3):
-        run_window()
+def reconnect(scene: Scene) -> None:
+    """Close all connections to Redis, and wait until the workers have subscribed to their control channel again."""
+    subscribers = len(scene.client.client_list("pubsub"))
+    for kind in ("normal", "pubsub"):
+        scene.client.client_kill_filter(_type=kind, skipme=True)
+    wait_for(lambda: len(scene.client.client_list("pubsub")) >= subscribers, 120, "the workers have reconnected")
+
+
+def tick(scene: Scene) -> None:
+    """Send each task of beat's schedule, and wait for them: uploads, rules, checks, planning, retention, the audit."""
+    for entry in settings.CELERY_BEAT_SCHEDULE.values():
+        send_task(scene.client, entry["task"], [], GENERAL_QUEUE)
+    worker = scene.pids["worker"]
+    wait_for(lambda: not (scene.client.llen(GENERAL_QUEUE) or unfinished_tasks(worker)), 300, "the tasks have ended")
+
+
+def count_all(scene: Scene) -> Counter[tuple[str, str]]:
+    """Return what the processes hold, by role and by line or kind of handle."""
+    counts = {role: census(pid) for role, pid in scene.pids.items()}
+    return Counter({(role, name): count for role in counts for name, count in counts[role].items()})
+
+
+def is_excessive(name: str, growth: int, repetitions: int) -> bool:
+    if name in (THREADS, DESCRIPTORS):
+        return growth > 0
+    is_cached = name.rpartition(":")[0].endswith(tuple(CACHES))
+    return growth > MAX_BYTES_PER_REPETITION * repetitions and not is_cached
+
+
+def find_leaks(scene: Scene, operation: Callable[[Scene], None], repetitions: int) -> dict[tuple[str, str], int]:
+    """Return what has grown too much in every window, with its smallest growth. Ends early once there is nothing."""
+
+    def run_window() -> Counter[tuple[str, str]]:
+        for _ in range(repetitions):
+            operation(scene)
         scene.empty_heads()
-        for role, pid in scene.pids.items():
-            counts[role].append(census(pid))
-    deadline = time.monotonic() + RELEASE_SECONDS
-    while leaks := {role: found for role in ROLES if (found := leaks_of(counts[role], repetitions))}:
-        assert time.monotonic() < deadline, f"retained by {repetitions} repetitions: {leaks}"
-        time.sleep(5)
-        for role in leaks:
-            counts[role][-1] = census(scene.pids[role])
+        return count_all(scene)
 
-
-def is_cached(line: str) -> bool:
-    return line.rpartition(":")[0].endswith(tuple(CACHES))
+    growths, before = [], run_window()
+    for _ in range(MAX_WINDOWS):
+        after = run_window()
+        growths.append(after - before)
+        before, smallest = after, reduce(operator.and_, growths)
+        leaks = {key: growth for key, growth in smallest.items() if is_excessive(key[1], growth, repetitions)}
+        if not leaks:
+            break
+    return leaks
 
 
 @pytest.mark.parametrize(
     ("operation", "repetitions"),
-    [(write, 100), (write_from_new_pod_and_release, 100), (reject, 100), (read, 100)],
+    [(write, 100), (write_from_new_pod_and_release, 100), (reject, 100), (read, 50), (view, 20), (reconnect, 3)],
 )
 def test_an_operation_retains_nothing(scene: Scene, operation: Callable[[Scene], None], repetitions: int) -> None:
-    assert_nothing_is_retained(scene, repetitions, lambda: [operation(scene) for _ in range(repetitions)])
+    assert find_leaks(scene, operation, repetitions) == {}
+
+
+def test_periodic_work_retains_nothing(tmp_path: Path) -> None:
+    """Beat is halted, because on a busy machine its tasks would pile up in the worker."""
+    with running(tmp_path, **FREQUENT_WORK) as scene, scene.cluster.halted("beat"):
+        del scene.pids["beat"]
+        assert find_leaks(scene, tick, 5) == {}

@@ -28,6 +28,7 @@ _EMPTYING: dict[str, Callable[[Any], object]] = {
     "SeriesLimiter": lambda cache: cache._forget(),  # MAX_CACHED series
     "OpenBlocks": lambda cache: cache.__init__(cache._max_bytes),  # MAX_READ_MEMORY_BYTES
 }
+_CENSUS, _TASKS = b"c", b"t"
 _old_caches: list[Any] = []
 THREADS, DESCRIPTORS = "threads", "descriptors"
 
@@ -43,11 +44,21 @@ def census(pid: int) -> Counter[str]:
 
     Only allocations after the first call count, because tracing the imports would take minutes.
     """
+    return Counter(_request(pid, _CENSUS))
+
+
+def unfinished_tasks(pid: int) -> int:
+    """Return the number of tasks that a Celery worker has received, but not finished."""
+    return _request(pid, _TASKS)
+
+
+def _request(pid: int, command: bytes) -> Any:
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(300)
         connection.connect(f"\0{_prefix()}-{pid}")
+        connection.sendall(command)
         with connection.makefile("rb") as reply:
-            return Counter(json.load(reply))
+            return json.load(reply)
 
 
 def _prefix() -> str:
@@ -60,7 +71,12 @@ def _serve() -> None:
         listener.listen()
         while True:
             with listener.accept()[0] as connection:
-                connection.sendall(json.dumps(_count()).encode())
+                count = _count if connection.recv(1) == _CENSUS else _count_tasks
+                connection.sendall(json.dumps(count()).encode())
+
+
+def _count_tasks() -> int:
+    return len(sys.modules["celery.worker.state"].requests)
 
 
 def _count() -> dict[str, int]:
