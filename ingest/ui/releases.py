@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.findings import difference
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
@@ -17,6 +19,7 @@ from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, f
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
 from ingest.insights.service_stats.services import with_calls
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.querier.types import QueryRejectedError
 from ingest.time_units import MS_PER_HOUR
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
@@ -38,23 +41,37 @@ _DIFFERENCES: Final = measures_of(
 _MAX_DIFFERENCES: Final = 2
 
 
+def _calls_by_release(scope: ServiceScope) -> dict[str, CallSummary]:
+    """If the range has too many releases to read by handler, the older ones have no mean duration and no queries."""
+    reader, service = scope.page.reader, scope.service
+    timed = service  # has the histograms of only one release
+    if len(service.activity.releases) > 1:
+        [timed] = with_calls(reader, scope.whole, [service], by_handler=False)
+    if service.omitted_calls:
+        with suppress(QueryRejectedError):
+            [service] = with_calls(reader, scope.whole, [service], by_handler=True, release=scope.release)
+    calls = {}
+    for period in service.activity.releases:
+        detailed, overall = service.summary(period.name), timed.summary(period.name)
+        calls[period.name] = replace(detailed, histogram=overall.histogram) if detailed.calls else overall
+    return calls
+
+
 def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     """Return the verdict on the release, as ``phlare compare`` gives it, and the list of the range's releases."""
     page, service = scope.page, scope.service
-    timed = service  # has the histograms of only one release
-    if len(service.activity.releases) > 1:
-        [timed] = with_calls(page.reader, scope.whole, [service], by_handler=False)
+    calls = _calls_by_release(scope)
     context: dict[str, Any] = {
-        "has_calls": any(summary.calls for summary in service.calls.values()),
+        "has_calls": any(summary.calls for summary in calls.values()),
         "history": [
             {
-                **call_figures(replace(service.summary(one.name), histogram=timed.summary(one.name).histogram)),
-                "name": one.name,
-                "first": as_datetime(one.start_ms),
-                "last": as_datetime(min(one.end_ms, service.end_ms)),
-                "address": scope.link(tab="releases", release=one.name, baseline=None),
+                **call_figures(calls[period.name]),
+                "name": period.name,
+                "first": as_datetime(period.start_ms),
+                "last": as_datetime(min(period.end_ms, service.end_ms)),
+                "address": scope.link(tab="releases", release=period.name, baseline=None),
             }
-            for one in service.activity.releases
+            for period in service.activity.releases
         ],
     }
     if scope.before is None:

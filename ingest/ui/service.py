@@ -21,7 +21,7 @@ from ingest.insights.service_stats.outside_calls import (
     read_line_shares,
     read_outside_work,
 )
-from ingest.insights.service_stats.services import with_calls
+from ingest.insights.service_stats.scope import read_handler_calls
 from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
@@ -67,8 +67,7 @@ def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     scope = ServiceScope.of(page)
     if scope is None:
         return {}
-    [summary] = with_calls(page.reader, scope.whole, [scope.service], by_handler=True, release=scope.release)
-    scope = replace(scope, service=summary)
+    scope = replace(scope, service=read_handler_calls(scope, histograms_of=scope.release))
     types = scope.service.types
     is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}
     contents: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {

@@ -6,6 +6,7 @@ import { LEFT, TOP, TimeChart, lineColour } from './time_chart.js';
 import { dateTime, rangeText } from './time_range.js';
 
 const GRIP = 6; // pixels around a selection edge within which it can be dragged
+const MIN_MARK_SPACING = 10; // mean pixels between markers, below which they would cover the chart
 const CURSORS = { from: 'ew-resize', until: 'ew-resize', move: 'grab', draw: 'crosshair' };
 
 export class Timeline extends TimeChart {
@@ -158,15 +159,15 @@ export class Timeline extends TimeChart {
     context.globalAlpha = 1;
   }
 
-  /** Draw the markers, omitting labels that would overlap the previous one. */
+  /** Draw the markers, omitting labels that would overlap the previous one. Crowded ones are only ticks at the top. */
   flags() {
-    const end = LEFT + this.wide;
+    const end = LEFT + this.wide, areCrowded = this.marks.length * MIN_MARK_SPACING > this.wide;
     let free = LEFT;
     for (const { time, text } of this.marks) {
       const x = Math.round(this.px(time)), { width } = this.context.measureText(text);
-      this.box('--accent', x, 0, 2, TOP + this.tall);
+      this.box('--accent', x, 0, 2, areCrowded ? TOP / 2 : TOP + this.tall);
       const left = x + width + 10 > end ? x - width - 8 : x + 2;
-      if (left < free) continue;
+      if (areCrowded || left < free) continue;
       this.box('--panel', left, 0, width + 8, 15);
       this.write(text, left + 4, 8, 'left', '--accent', 600);
       free = left + width + 8;

@@ -121,4 +121,4 @@ def test_which_upgrade_slowed_a_release(home, ask):
     row, output = open_row(home), ask("lines", "endpoint_lines", "catalog")
     expect(row.locator(".badge")).to_have_text("slugs 2.0 → 2.1")
     now, before = (row.locator(column).inner_text() for column in (".line-value", ".line-before"))
-    assert re.search(rf"  {now} \(was {before}\) titles .*\n +grew in the upgrade slugs 2.0 → 2.1", output)
+    assert re.search(rf"  {now} \(was {before}\) titles .*\n +grew in the upgrade slugs 2.0 → 2.1", output), output

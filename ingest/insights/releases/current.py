@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from heapq import nlargest
 from itertools import pairwise
 from statistics import median_low
 from typing import Final
@@ -68,7 +69,13 @@ def current_in(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentReleas
     absent_ms = max(_ABSENT_MS, _ABSENT_INTERVALS * median_low(gaps or [step_ms]))
     begun = {release.value: release for release in releases_in({("", value): seen[value] for value in seen}, absent_ms)}
     latest = [begun.get(value) or Release("", value, times[0], "") for value, times in seen.items()]
-    stopped = {release.value for release in latest if status_in(seen, release).is_withdrawn}
+    # Of the other releases, only the one seen last matters. Passing all of them would take quadratic time.
+    last_seen = {value: seen[value] for value in nlargest(2, seen, key=lambda value: seen[value][-1])}
+    stopped = {
+        release.value
+        for release in latest
+        if status_in(last_seen | {release.value: seen[release.value]}, release).is_withdrawn
+    }
     current = max(
         (release for release in latest if release.value not in stopped),
         key=lambda release: (release.first_seen_ms, release.value),

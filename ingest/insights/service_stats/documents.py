@@ -38,8 +38,7 @@ from ingest.insights.service_stats.outside_calls import (
     read_outside_work,
 )
 from ingest.insights.service_stats.reader import PageReader, narrowed
-from ingest.insights.service_stats.scope import ComparedService, read_compared
-from ingest.insights.service_stats.services import with_calls
+from ingest.insights.service_stats.scope import ComparedService, read_compared, read_handler_calls
 from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind
 from ingest.insights.service_stats.stalls import read_stalls
 from ingest.profiles.calls import LABEL_TASK, Handler
@@ -61,7 +60,7 @@ def read_service(reader: PageReader, sel: Selection, name: str, release: str, ba
         raise _rejected(f"The service {name} has no profiles in this time range.")
     if compared.notices:
         raise _rejected(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
-    return replace(compared, service=with_calls(reader, compared.whole, [compared.service], by_handler=True)[0])
+    return replace(compared, service=read_handler_calls(compared))
 
 
 def endpoints_document(compared: ComparedService) -> Document:

@@ -64,4 +64,8 @@ def including(sel: Selection, services: Collection[str]) -> Selection:
         return sel
     if len(services) == 1:  # roll-ups have an index for this matcher
         return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=", *services))
-    return narrowed(sel, Matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, sorted(services)))))
+    return narrowed(sel, any_of(LABEL_SERVICE_NAME, services))
+
+
+def any_of(label: str, values: Collection[str]) -> Matcher:
+    return Matcher(label, "=~", "|".join(map(re.escape, sorted(values))))

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from typing import Final
 
 from ingest.insights.service_stats.activity import aligned, earlier_releases
 from ingest.insights.service_stats.baselines import BEFORE, OTHERS, YESTERDAY, baselines_of, period_baseline
-from ingest.insights.service_stats.reader import PageReader, narrowed
-from ingest.insights.service_stats.services import ServiceSummary, read_services
+from ingest.insights.service_stats.reader import PageReader, any_of, narrowed
+from ingest.insights.service_stats.services import ServiceSummary, read_services, with_calls
+from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_HOUR
+
+#: Calls are read by handler for this many releases. A year of deploys times the routes exceeds ``max_query_series``.
+_DETAILED_RELEASES: Final = 20
 
 
 @dataclass(frozen=True)
@@ -71,6 +76,22 @@ def read_compared(
                 )
         return replace(compared, notices=(*notices, "This baseline is not available for this time range and filter."))
     return _with_release_baseline(compared, baseline) if release else compared
+
+
+def read_handler_calls(compared: ComparedService, histograms_of: str = "") -> ServiceSummary:
+    """Return the service with the calls by handler of the compared and the newest releases. Others are only counted.
+
+    ``histograms_of`` names the only release that needs histograms.
+    """
+    reader, service, whole = compared.reader, compared.service, compared.whole
+    names = [period.name for period in service.activity.releases]
+    if len(names) <= _DETAILED_RELEASES or CALLS not in service.types.every:
+        return with_calls(reader, whole, [service], by_handler=True, release=histograms_of)[0]
+    detailed = any_of(reader.release_label, {*names[:_DETAILED_RELEASES], compared.release, compared.baseline_release})
+    [service] = with_calls(reader, narrowed(whole, detailed), [service], by_handler=True, release=histograms_of)
+    others = narrowed(replace(whole, profile_type=CALLS), Matcher(detailed.name, "!~", detailed.value))
+    counts = reader.log.value(reader.querier.totals(others, whole.end_ms - whole.start_ms + 1, ()))
+    return replace(service, omitted_calls=int(counts.total.sum()))
 
 
 def _with_release_baseline(compared: ComparedService, wanted: str) -> ComparedService:

@@ -82,6 +82,7 @@ class ServiceSummary:
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
     calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
+    omitted_calls: int = 0  #: the number in the releases that ``calls`` leaves out
 
     @cached_property
     def _calls_by_release(self) -> Mapping[str, list[tuple[CallGroup, CallSummary]]]:
@@ -129,7 +130,8 @@ class ServiceSummary:
     @property
     def calls_per_second(self) -> float | None:
         """The rate of all releases together. None without call counts, or if the service ran only briefly."""
-        return self._per_ms(sum(summary.calls for summary in self.calls.values()) * MS_PER_SECOND) or None
+        calls = self.omitted_calls + sum(summary.calls for summary in self.calls.values())
+        return self._per_ms(calls * MS_PER_SECOND) or None
 
     @property
     def cores(self) -> float | None:
@@ -205,7 +207,7 @@ def with_calls(
         )
         for (group, _), summary in reader.log.value(read).items():
             calls[group.values[0]][group] = summary
-    return [replace(service, calls=calls[service.name]) for service in services]
+    return [replace(service, calls=calls[service.name], omitted_calls=0) for service in services]
 
 
 def _substitute_order(kind: ProfileType) -> tuple[bool, bool, bool, bool, ProfileType]:

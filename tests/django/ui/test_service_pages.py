@@ -6,6 +6,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from html import unescape
 from itertools import product
 from pathlib import Path
@@ -17,7 +18,7 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.text.service_lines import endpoint_lines, line_table_lines
 from tests.django.test_call_storage import START_MS, push
 from tests.support.model.deployment import INGESTERS
-from tests.support.model.in_process import in_process
+from tests.support.model.in_process import _LIMITS, in_process
 from tests.support.model.workload import DAY_MS, HOUR_MS
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.singletons import override
@@ -274,6 +275,27 @@ def test_memory_does_not_add_a_pod_to_the_pod_that_it_replaced(tmp_path: Path, o
         push(deployment, profiles)
         home = deployment.get("/overview", {"from": START_MS, "until": END_MS}).decode()
     assert figures(home, "shop 1.5")["memory"] == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("max_series", "oldest_mean"), [(10_000, "120 ms"), (300, "\N{EN DASH}")])
+def test_a_service_has_a_page_although_its_releases_times_its_routes_exceed_the_series_limit(
+    tmp_path: Path, monkeypatch, max_series: int, oldest_mean: str
+) -> None:
+    monkeypatch.setattr("tests.support.model.in_process._LIMITS", replace(_LIMITS, max_query_series=max_series))
+    stacks, profiles = {name: NEW[name] for name in ("calls", "call_durations", "process_cpu")}, []
+    for minute, route in product(range(60), "abcd"):
+        profiles += uploads(stacks, minute, {"route": f"/{route}", "method": "GET"}, version=f"1.{minute}")
+    with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
+        push(deployment, profiles)
+        for release in ("1.59", "1.3"):
+            overview = deployment.get("/service", {**TIMES, "service": "shop", "release": release}).decode()
+            assert figures(overview, "GET /a")["calls"] == "60"
+            assert figures(overview)["rate"] == "4/s"
+        releases = deployment.get("/service", {**TIMES, "service": "shop", "tab": "releases"}).decode()
+    assert {figures(releases, f"1.{minute}")["calls"] for minute in range(60)} == {"240"}
+    means = re.findall(r'data-title="Mean">([^<]*)', releases)
+    assert (means[0], means[-1]) == ("120 ms", oldest_mean)
 
 
 def test_the_flame_graph_comparison_and_report_of_a_service_have_its_tabs(page: GetPage) -> None:
