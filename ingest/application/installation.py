@@ -5,7 +5,7 @@ Unless documented otherwise, the functions raise BucketError and django.db.Datab
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, MutableMapping, Sequence
 from dataclasses import replace
 
 import structlog
@@ -53,6 +53,8 @@ _PER_PROCESS = tuple(
         "STATIC_SHARING_ENABLED", "URL", "TOKEN", "TENANT",
     )
 )  # fmt: skip
+#: The retention settings and grants that the bucket had at a pairing. Changing its copies also changes the pairing.
+CopiedSettings = MutableMapping[Pairing, object]
 
 
 def shared_variables() -> list[str]:
@@ -84,14 +86,14 @@ def require_consistency() -> Pairing:
     return pairing
 
 
-def synchronize_if_writable() -> Pairing:
+def synchronize_if_writable(copied: CopiedSettings | None = None) -> Pairing:
     """Like :func:`synchronize`, but ignore failed writes as long as the database and the bucket are consistent.
 
     Retention must still run if the bucket is full, in order to free space. A backup must still run with read-only
     access.
     """
     try:
-        return synchronize()
+        return synchronize(copied)
     except BucketError as error:
         pairing = read_pairing(blocks_bucket())
         if not pairing.is_consistent:
@@ -100,11 +102,13 @@ def synchronize_if_writable() -> Pairing:
         return pairing
 
 
-def synchronize() -> Pairing:
+def synchronize(copied: CopiedSettings | None = None) -> Pairing:
     """Make all repairs that need no operator, and return the resulting identities of the database and the bucket.
 
     The repairs are: updating an outdated database, ending a mismatch whose cause is gone, pairing a new database with
     its bucket, and copying new deletions, revocations and retention settings to the bucket.
+
+    ``copied`` is a cache with which a periodic caller avoids reading the copies while nothing has changed.
     """
     bucket = upload_bucket()
     pairing = recover_if_behind()
@@ -114,11 +118,16 @@ def synchronize() -> Pairing:
     if pairing.is_consistent and not pairing.database.bucket_id:
         advance_sequence(bucket)
         pairing = read_pairing(bucket)
-    if pairing.is_consistent:
+    current = None if copied is None else (bucket_metadata.current_retention(), revocations.current_grants())
+    is_copied = copied is not None and copied.get(pairing) == current
+    if pairing.is_consistent and not is_copied:
         bucket_metadata.write_retention_settings(bucket)
     if pairing.is_own_bucket and bucket_metadata.has_unfinished_deletions():
         bucket_metadata.write_deletions(bucket)
-    revocations.write_revocations(bucket, pairing)
+    if not is_copied:
+        revocations.write_revocations(bucket, pairing)
+        if copied is not None:
+            copied[pairing] = current
     return pairing
 
 

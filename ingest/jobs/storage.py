@@ -6,6 +6,8 @@ import time
 
 import redis
 import structlog
+from cachetools import TTLCache
+from django.conf import settings
 from django.db import DatabaseError
 
 from ingest.adapters.catalogue.damage_monitor import DamageMonitor
@@ -24,12 +26,16 @@ from ingest.wiring.singleton import singleton
 
 log = structlog.get_logger(__name__)
 
+#: While the settings are unchanged, their copies in the bucket are checked for damage once in this many ticks.
+_COPY_CHECK_TICKS = 4
+
 
 class StorageMaintenance:
     """Runs the checks and decides whether retention and compaction may run. Failures are logged."""
 
     def __init__(self) -> None:
         self._damage = DamageMonitor(blocks_bucket(), processes.get_redis(), time.monotonic)
+        self._copied: installation.CopiedSettings = TTLCache(1, _COPY_CHECK_TICKS * settings.INGEST.tick_seconds)
         self._has_recorded_variables = False
         #: Whether the last check found that the database and the bucket belong together.
         self.is_consistent = False
@@ -41,7 +47,7 @@ class StorageMaintenance:
         """
         try:
             renew()
-            pairing = installation.synchronize_if_writable()
+            pairing = installation.synchronize_if_writable(self._copied)
             processes.get_rollback_guard().observe(pairing)
             record_deferred_changes(upload_bucket(), pairing)
             self.is_consistent = pairing.is_consistent

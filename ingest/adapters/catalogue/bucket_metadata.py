@@ -100,7 +100,7 @@ def recover_deletions(bucket: Bucket, keys: Collection[str] | None = None, rerea
 
 def write_retention_settings(bucket: Bucket) -> None:
     """Write the retention settings of all tenants to the bucket, unless the bucket's copy is up to date."""
-    current, recorded = _current_retention(), _recorded_retention(bucket)
+    current, recorded = current_retention(), _recorded_retention(bucket)
     if current != (recorded or {}):
         record_change(bucket)  # so that an older copy of the database does not bring the previous settings back
     if current != recorded:
@@ -112,7 +112,7 @@ def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
 
     The result is empty if the bucket has no copy.
     """
-    recorded, current = _recorded_retention(bucket), _current_retention()
+    recorded, current = _recorded_retention(bucket), current_retention()
     if recorded is None:
         return []
     pairs = [(name, recorded.get(name, _DEFAULTS), current.get(name, _DEFAULTS)) for name in {*recorded, *current}]
@@ -134,7 +134,7 @@ def _digest(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()[:32]
 
 
-def _current_retention() -> dict[str, RetentionSettings]:
+def current_retention() -> dict[str, RetentionSettings]:
     found = {}
     for tenant in Tenant.objects.exclude(compactor_blocks_retention_period=None, compactor_retention_rules=None):
         limits = tenant.own_limits()

@@ -29,12 +29,12 @@ _RECOVERY: Final = Actor("recovery", "bucket")
 _USER_FLAGS: Final = ("is_active", "is_staff", "is_superuser")
 
 
-class _Grants(msgspec.Struct, frozen=True):
+class Grants(msgspec.Struct, frozen=True):
     granted: frozenset[str] = frozenset()
     revoked: frozenset[str] = frozenset()
 
 
-_DECODER: Final = msgspec.json.Decoder(_Grants)  # at import time: building a decoder is not thread-safe
+_DECODER: Final = msgspec.json.Decoder(Grants)  # at import time: building a decoder is not thread-safe
 
 
 def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
@@ -45,9 +45,9 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
     if not pairing.may_advance:
         return
     recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
-    current = _current()
+    current = current_grants()
     revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
-    grants = _Grants(current.granted, revoked)
+    grants = Grants(current.granted, revoked)
     if grants != recorded:
         record_change(bucket)  # so that an older copy of the database is recovered at startup
     _replace(bucket, recorded, grants)
@@ -72,7 +72,7 @@ def recover_revocations(bucket: Bucket) -> None:
     Raises BucketError and django.db.DatabaseError.
     """
     recorded = _recorded(bucket)
-    if revived := recorded.revoked & _current().granted:
+    if revived := recorded.revoked & current_grants().granted:
         with transaction.atomic():
             _restrict_tokens(revived)
             _restrict_memberships(revived)
@@ -80,7 +80,7 @@ def recover_revocations(bucket: Bucket) -> None:
         log.warning("access_revoked_again", grants=len(revived), hint="The audit log lists the tokens and users.")
     try:
         # Grants that are newer than this database were not revoked: a later backup may still be restored.
-        _replace(bucket, recorded, _Grants(_current().granted, recorded.revoked))
+        _replace(bucket, recorded, Grants(current_grants().granted, recorded.revoked))
     except BucketError as error:
         log.warning("bucket_metadata_not_written", error=str(error))
 
@@ -119,7 +119,7 @@ def _restrict_users(revoked: frozenset[str]) -> None:
             record_access(_RECOVERY, AccessAction.CHANGE_USER, "", f"{user}: cleared {', '.join(flags)}")
 
 
-def _current() -> _Grants:
+def current_grants() -> Grants:
     granted: set[str] = set()
     revoked: set[str] = set()
     for token in ApiToken.objects.all():
@@ -131,7 +131,7 @@ def _current() -> _Grants:
         granted.update(_membership_grants(membership))
     for user in get_user_model().objects.all():
         granted.update(_user_grant(user, flag) for flag in _USER_FLAGS if getattr(user, flag))
-    return _Grants(frozenset(granted), frozenset(revoked))
+    return Grants(frozenset(granted), frozenset(revoked))
 
 
 def _token_grant(token: ApiToken, scope: Scope) -> str:
@@ -148,16 +148,16 @@ def _user_grant(user: Any, right: str) -> str:
     return f"user/{user.pk}@{user.date_joined.timestamp():.6f}/{right}"
 
 
-def _recorded(bucket: Bucket) -> _Grants:
+def _recorded(bucket: Bucket) -> Grants:
     try:
         return _DECODER.decode(bucket.get(GRANTS_KEY))
     except ObjectNotFoundError:
-        return _Grants()
+        return Grants()
     except (msgspec.DecodeError, UnicodeDecodeError):
         log.error("revocations_unreadable", key=GRANTS_KEY, advice="after a restore, check the tokens and users")
-        return _Grants()
+        return Grants()
 
 
-def _replace(bucket: Bucket, recorded: _Grants, grants: _Grants) -> None:
+def _replace(bucket: Bucket, recorded: Grants, grants: Grants) -> None:
     if grants != recorded:
         bucket.put(GRANTS_KEY, msgspec.json.encode(grants, order="deterministic"))

@@ -12,7 +12,7 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application import installation
 from ingest.jobs.storage import StorageMaintenance
 from ingest.models import RollupRecord, Tenant
-from ingest.operations.identity import IDENTITY_KEY, JOURNAL_FOLDER, Mismatch
+from ingest.operations.identity import IDENTITY_KEY, JOURNAL_FOLDER, RETENTION_SETTINGS_KEY, Mismatch
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ThrottledError
 from tests.support.model.ledger import Ledger
@@ -120,6 +120,18 @@ def test_an_idle_server_writes_nothing(ledger: Ledger, monkeypatch) -> None:
     assert maintenance.prepare_retention()
     ledger.deployment.compact()
     assert [key for key in written if key == IDENTITY_KEY or key.startswith(JOURNAL_FOLDER)] == []
+
+
+def test_a_worker_rereads_no_unchanged_settings_but_copies_a_change_at_once(ledger: Ledger, monkeypatch) -> None:
+    maintenance = StorageMaintenance()
+    for _ in range(2):  # the first check may advance the sequence number
+        maintenance.check()
+    read = recorded(monkeypatch, "get")
+    maintenance.check()
+    assert read == [IDENTITY_KEY]
+    Tenant.objects.create(name="anonymous", compactor_retention_rules='{env="staging"} 3d')
+    maintenance.check()
+    assert b"staging" in blocks_bucket().get(RETENTION_SETTINGS_KEY)
 
 
 def test_the_loss_of_only_a_retention_setting_is_noticed(ledger: Ledger) -> None:
