@@ -95,9 +95,10 @@ def are_checks_running() -> bool:
 
 def _does_each_check_succeed() -> bool:
     """A check stores its errors instead of raising them. A success for one service is enough."""
-    with _retried_later():
+    try:
         return not finding_records.failing_everywhere(_NOTIFYING_CHECKS, unix_ms() - _overdue_ms())
-    return False
+    except UnavailableError:  # the lanes have logged it
+        return False
 
 
 @singleton
