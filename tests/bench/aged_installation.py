@@ -10,6 +10,7 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
@@ -149,6 +150,9 @@ def _add_rows(blocks: Iterable[tuple[BlockMeta, Mapping[str, bytes]]], day: int,
         prefix = rollups_folder(meta.tenant)
         rollup_rows.append(models.RollupRecord(prefix=prefix, gauge_version=GAUGE_VERSION, **shared, **sizes, **state))
     models.BlockRecord.objects.bulk_create(block_rows)
+    # Planning examines the days of blocks that were registered in the last hour.
+    created = models.BlockRecord.objects.filter(ulid__in=[row.ulid for row in block_rows])
+    created.update(registered_at=datetime.fromtimestamp(state["state_since_ms"] / 1000, UTC))
     models.RollupRecord.objects.bulk_create(rollup_rows)
 
 

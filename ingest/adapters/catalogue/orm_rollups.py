@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from django.conf import settings
-from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet
+from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet, Subquery
+from django.db.models.lookups import IsNull
 
 from ingest.adapters.catalogue.deletion_records import positioned_deletions
 from ingest.adapters.catalogue.deletion_watermarks import (
@@ -143,10 +144,15 @@ def stale_rollups(days: Sequence[range]) -> QuerySet:
         min_time_ns__lte=OuterRef("max_time_ns"),
     ).exclude(state_since_ms=OuterRef("state_since_ms"))
     is_outdated, has_gauges = Q(gauge_version__lt=GAUGE_VERSION), Q(gauge_version__isnull=False)
-    is_stale = has_gauges & Exists(overlapping.filter(has_gauges))
+    is_stale = has_gauges & _has_any(overlapping.filter(has_gauges))
     if visible.filter(is_outdated).exists():  # rare, and costs a subquery per roll-up
-        return visible.filter(is_stale | is_outdated | Exists(overlapping.filter(is_outdated)))
+        return visible.filter(is_stale | is_outdated | _has_any(overlapping.filter(is_outdated)))
     return visible.filter(ends_in(days), is_stale)
+
+
+def _has_any(rollups: QuerySet) -> Q:
+    """Like ``Exists``, which PostgreSQL would turn into a hash join by tenant that compares all pairs of roll-ups."""
+    return Q(IsNull(Subquery(rollups.order_by("max_time_ns").values("ulid")[:1]), False))
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
