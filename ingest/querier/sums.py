@@ -6,7 +6,7 @@ exact. As in every read, the ingesters are queried before the catalogue, so a la
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
@@ -44,6 +44,8 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 #: A run costs round trips for itself and for the gap after it, so only the longest few are used.
 MAX_RUNS: Final = 4
 MIN_HOURS: Final = 2
+#: A longer run takes several requests, each with its own deadline. Missing one would mean reading all the profiles.
+MAX_DAYS_PER_REQUEST: Final = 96
 _LISTINGS: Final = (ReadOp.PROJECT, ReadOp.LABEL_VALUES)
 
 
@@ -91,7 +93,7 @@ class SumQuerier:
         whole = _within_steps(request, exact, NS_PER_HOUR)
         divided = _within_steps(request, exact & view.step_blocks.keys(), STEP_NS)
         by_step = request.weighting is None and len(divided) > len(whole)
-        for run in _longest_runs(divided if by_step else whole):
+        for run in _in_pieces(_longest_runs(divided if by_step else whole)):
             if (summed := self._read_run(request, run, view, by_step)) is None:
                 break
             if start_ns < run.start * NS_PER_HOUR:
@@ -194,6 +196,14 @@ def _longest_runs(hours: Sequence[int]) -> list[range]:
     groups = (list(run) for _, run in groupby(range(len(hours)), lambda at: hours[at] - at))
     runs = [range(hours[run[0]], hours[run[-1]] + 1) for run in groups]
     return sorted(sorted(runs, key=len)[-MAX_RUNS:], key=lambda run: run.start)
+
+
+def _in_pieces(runs: Sequence[range]) -> Iterator[range]:
+    """Split long runs at midnights, so that no day's blocks are read twice."""
+    for run in runs:
+        for day in _days_of(run)[::MAX_DAYS_PER_REQUEST]:
+            end_hour = (day + MAX_DAYS_PER_REQUEST) * HOURS_PER_DAY
+            yield range(max(run.start, day * HOURS_PER_DAY), min(run.stop, end_hour))
 
 
 def _days_of(hours: range) -> range:

@@ -255,3 +255,12 @@ def test_a_day_with_too_many_series_for_one_block_gets_several(site: Site, monke
     site.update_sums()
     assert len(site.files("sums.json")) > 2
     assert site.check().keys() == site.check(GAUGES[0]).keys() == {"sums"}
+
+
+@pytest.mark.slow
+def test_a_range_that_takes_several_requests_reads_each_day_once(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.settle()
+    in_one_request = [site.check(kind) for kind in (CPU, *GAUGES)]
+    monkeypatch.setattr("ingest.querier.sums.MAX_DAYS_PER_REQUEST", 1)
+    assert [site.check(kind) for kind in (CPU, *GAUGES)] == in_one_request
+    site.check_randomly()
