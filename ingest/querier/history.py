@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import io
+import threading
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 import structlog
+from cachetools import LRUCache
 from pyarrow import ArrowException
 
 from ingest.profiles.call_types import CPU_TIME
@@ -39,6 +41,8 @@ _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 _MAX_HOURS: Final = (2**63 - 1) // (MS_PER_HOUR * NS_PER_MS)
 #: Number of roll-ups fetched concurrently. Round trips to the bucket dominate the latency.
 _AT_ONCE: Final = 8
+#: Hourly totals that are cached, about 10 MiB. The check for unusual load reads the same earlier weeks with every run.
+_CACHED_TOTALS: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +193,8 @@ class History:
         self._now_ms = now_ms
         self._deadline_seconds = deadline_seconds
         self._monotonic = monotonic
+        self._cache: LRUCache[Hashable, list[Any]] = LRUCache(_CACHED_TOTALS, getsizeof=lambda rows: 1 + len(rows))
+        self._cache_lock = threading.Lock()
 
     @property
     def labels(self) -> frozenset[str]:
@@ -222,7 +228,9 @@ class History:
         missing: list[Span] = []
         repeated: list[Span] = []
         copies = _Copies()
-        for tenant, rollup, stored in self.read_each(query.tenants, requested, read, missing):
+        is_cacheable = query.function is None and not query.profile_type.is_gauge
+        cache_key = (query.profile_type, query.matchers) if is_cacheable else None
+        for tenant, rollup, stored in self.read_each(query.tenants, requested, read, missing, cache_key):
             found = _without_deleted(stored, rollup, query.profile_type, missing)
             if estimate is not None:
                 found = [sums for sums in found if estimate.add(sums, _step_of(sums, query))]
@@ -242,11 +250,17 @@ class History:
         return FunctionHistory(shown, requested, join_spans(missing, requested), join_spans(repeated, requested))
 
     def read_each(
-        self, tenants: Sequence[str], requested: Span, read: Callable[[io.IOBase], list[T]], missing: list[Span]
+        self,
+        tenants: Sequence[str],
+        requested: Span,
+        read: Callable[[io.IOBase], list[T]],
+        missing: list[Span],
+        cache_key: Hashable = None,
     ) -> Iterator[tuple[str, StoredRollup, list[T]]]:
         """Yield the tenant, the roll-up and the result of ``read`` for each roll-up in the requested hours.
 
-        Hours without a readable roll-up are appended to ``missing``. Raises UnavailableError.
+        Hours without a readable roll-up are appended to ``missing``. With a ``cache_key``, which identifies ``read``
+        apart from its range, the results for whole roll-ups are cached. Raises UnavailableError.
         """
         # List the gaps before the roll-ups. If a roll-up is written between the two calls, it is read but also reported
         # as missing. In the opposite order, it would be silently omitted.
@@ -259,9 +273,16 @@ class History:
         until = self._monotonic() + self._deadline_seconds
         progress = current()
         progress.begin(len(stored))
+
+        def read_rollup(rollup: StoredRollup) -> list[T] | None:
+            is_whole = requested.from_ns <= rollup.min_time_ns and rollup.max_time_ns < requested.until_ns
+            if cache_key is None or not is_whole:
+                return self._read(rollup, read, until)
+            return self._cached((cache_key, rollup.key), lambda: self._read(rollup, read, until))
+
         pool = ThreadPoolExecutor(_AT_ONCE, "history")
         try:
-            each = pool.map(lambda entry: self._read(entry[1], read, until), stored)
+            each = pool.map(read_rollup, [rollup for _, rollup in stored])
             for (tenant, rollup), found in zip(stored, each, strict=True):
                 check_wanted()
                 progress.add(1)
@@ -292,6 +313,14 @@ class History:
         for times_ns in self._catalogue.without_rollup(tenant, requested.from_ns, requested.until_ns):
             yield _hours_of(*times_ns)
         yield whole_hours(self._now_ms() - self._upload_ms, requested.until_ms - 1)
+
+    def _cached(self, key: Hashable, read: Callable[[], list[T] | None]) -> list[T] | None:
+        with self._cache_lock:
+            rows = self._cache.get(key)
+        if rows is None and (rows := read()) is not None and len(rows) < _CACHED_TOTALS:
+            with self._cache_lock:
+                self._cache[key] = rows
+        return rows
 
     def _read(self, rollup: StoredRollup, read: Callable[[io.IOBase], list[T]], until: float) -> list[T] | None:
         """Return the result of ``read`` for a roll-up, or None if the file is missing or corrupt.

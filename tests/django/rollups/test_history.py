@@ -192,3 +192,23 @@ def test_a_block_without_its_rollup_is_not_published_and_leftovers_are_deleted(s
 def test_a_label_that_rollups_lack_is_rejected_by_name(scene: Scene) -> None:
     with pytest.raises(QueryRejectedError, match=r"label pod\. Available labels: service_name, version\."):
         scene.history(matchers=(Matcher("pod", "=", "1"),))
+
+
+def test_cached_totals_follow_the_query_and_the_catalogue(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    caching = scene.service()
+
+    def cached(**options: object):
+        with monkeypatch.context() as patch:
+            patch.setattr(scene, "service", lambda: caching)
+            return scene.history(None, **options)
+
+    queries = [{"start_ms": START_MS + MS_PER_HOUR}, {}, {"matchers": parse_selector('{version="1.6"}')}]
+    for minutes in ((0, 60, 1500), (1, 61)):
+        scene.upload(profile(minute, version=f"1.{5 + minute % 2}") for minute in minutes)
+        for _ in range(2):  # into hours, and then into days
+            scene.compact()
+            scene.now_ns += 3 * NS_PER_DAY
+            assert [cached(**query) for query in queries] == [scene.history(None, **query) for query in queries]
+    expected = scene.history(None)
+    scene.bucket.objects.clear()
+    assert cached() == expected
