@@ -75,7 +75,7 @@ class Replica:
     """Maintains one ingester's lease and its record in the roster. Thread-safe.
 
     Call ``try_claim`` until it succeeds, then ``sync`` every second, and ``opened`` after the WAL replay. Call
-    ``sync_archive`` every second from another thread, so that a slow database delays no push.
+    ``sync_archive`` and ``wait_for_change`` in turn from another thread, so that a slow database delays no push.
     """
 
     def __init__(
@@ -97,6 +97,7 @@ class Replica:
         self._disk = disk
         self._archive = archive
         self._archived: Roster | None = None  # the archive has at least this version
+        self._has_changed = threading.Event()
         self._is_known_to_redis = False  # Redis still had a commit count of this ingester when it started
         self._roster_ids = (f"{lease.holder.incarnation}.{number}" for number in itertools.count())
         self._uploader = uploader
@@ -191,6 +192,14 @@ class Replica:
             self._archive.update(self._restore)
             self._archived = saved
 
+    def wait_for_change(self, timeout_seconds: float) -> None:
+        """Wait until the roster has changed since the last call.
+
+        A change must be archived at once. If Redis loses the record of a first write, the ingester seems to be empty.
+        """
+        self._has_changed.wait(timeout_seconds)
+        self._has_changed.clear()
+
     def leave(self) -> None:
         """Leave the roster. Everything must be uploaded, and no more writes be accepted. Raises ``SYNC_ERRORS``."""
         with self._lock:
@@ -269,6 +278,7 @@ class Replica:
         if roster != self._saved or self._has_unreported_loss:
             self._disk.save_roster(roster)
             self._saved = roster
+            self._has_changed.set()
         self._has_unreported_loss = False
         self._has_unknown_data &= not self._is_open
         return loaded

@@ -44,7 +44,7 @@ class ReplicaRunner:
             time.sleep(_CLAIM_POLL_SECONDS)
         self._has_name = True
         self._sync_thread.start(after_seconds=RENEW_SECONDS)
-        self._archive_thread.start(after_seconds=RENEW_SECONDS)
+        self._archive_thread.start()
 
     def close(self) -> None:
         self._archive_thread.stop()  # a database that hangs must not delay the end of the process
@@ -62,11 +62,13 @@ class ReplicaRunner:
             return f"Redis cannot be reached: {error}"
         return "" if is_claimed else "Checking whether the previous process with this name is still running."
 
-    def _archive(self) -> None:
+    def _archive(self) -> float:
         try:
             self._replica.sync_archive()
         except SYNC_ERRORS as error:  # the health check already reports outages of the database
             log.debug("roster_not_archived", error=str(error))
+        self._replica.wait_for_change(RENEW_SECONDS)
+        return 0.0
 
     def _sync(self) -> None:
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import threading
 from dataclasses import replace
 
 import pytest
@@ -361,3 +362,13 @@ def test_a_write_during_the_upload_of_its_kind_needs_another_upload(site: Site) 
         assert site.a.replica.admit(OTHER, needs_lease=True)
         site.wait(OLD_SETTINGS_SECONDS, site.a)
         assert OTHER in site.member("a").replications
+
+
+def test_the_record_of_a_first_write_wakes_the_archiving_thread() -> None:
+    replica = Process(Site(), "c").serve().replica
+    replica.wait_for_change(0)
+    archiver = threading.Thread(target=replica.wait_for_change, args=[3600], daemon=True)
+    archiver.start()
+    assert replica.admit(None, needs_lease=True)
+    archiver.join(30)
+    assert not archiver.is_alive()
