@@ -24,7 +24,7 @@ from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
-from tests.support.cluster.cluster import free_port
+from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.profiles.pprof import pprof
 from tests.support.ring.rings import snapshot
 from tests.support.singletons import override
@@ -42,6 +42,7 @@ class Served:
     channel: grpc.Channel
     port: int
     site: Site
+    server: GrpcServer
 
     def call(self, path: str, message: object = b"", **options: object) -> bytes:
         body = message if isinstance(message, bytes) else message.SerializeToString()
@@ -68,7 +69,7 @@ def serve(site: Site) -> Iterator[Callable[..., Served]]:
         server = start_server(rpcs, port, threads)
         channel = grpc.insecure_channel(f"127.0.0.1:{port}")
         opened.append((server, channel))
-        return Served(channel, port, site)
+        return Served(channel, port, site, server)
 
     yield start
     for server, channel in opened:
@@ -222,7 +223,12 @@ def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., 
     one = serve((Rpc("a.B/Hold", push_pb2.PushRequest, hold), Rpc("a.B/Work", push_pb2.PushRequest, work)), threads=1)
     first = one.channel.unary_unary("/a.B/Hold").future(b"", timeout=30)
     assert reached.wait(20)
-    assert one.fails("a.B/Work", timeout=0.2).code() is grpc.StatusCode.DEADLINE_EXCEEDED
+    assert (
+        one.fails("a.B/Work", push_pb2.PushRequest(series=[{}]), timeout=0.2).code()
+        is grpc.StatusCode.DEADLINE_EXCEEDED
+    )
+    # The server's deadline begins when the call arrives, so it ends later than the client's.
+    wait_for(lambda: not one.server._pending_bytes, 15, "the server has dropped the call")
     release.set()
     first.exception(timeout=20)
     # The only thread is free again, so it has handled all earlier calls.

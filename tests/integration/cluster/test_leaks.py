@@ -174,7 +174,7 @@ def tick(scene: Scene) -> None:
 
 
 def count_all(scene: Scene) -> Counter[tuple[str, str]]:
-    """Return what the processes hold, by role and by line or kind of handle."""
+    """Return the live bytes per line, the threads and the descriptors of each role."""
     counts = {role: census(pid) for role, pid in scene.pids.items()}
     return Counter({(role, name): count for role in counts for name, count in counts[role].items()})
 
@@ -187,7 +187,7 @@ def is_excessive(name: str, growth: int, repetitions: int) -> bool:
 
 
 def find_leaks(scene: Scene, operation: Callable[[Scene], None], repetitions: int) -> dict[tuple[str, str], int]:
-    """Return what has grown too much in every window, with its smallest growth. Ends early once there is nothing."""
+    """Return the counts whose growth exceeds the limit in every window, each with its smallest growth."""
 
     def run_window() -> Counter[tuple[str, str]]:
         for _ in range(repetitions):

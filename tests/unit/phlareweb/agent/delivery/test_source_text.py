@@ -36,7 +36,8 @@ class Cart:
 """
 LINES = SHOP.decode().split("\n")
 FAR_FUTURE_NS = 2**62
-UNPRIVILEGED_ID = 65534
+#: Not the id of the user who runs the tests, which may be that of `nobody`.
+UNPRIVILEGED_ID = 65533 if os.geteuid() == 65534 else 65534
 
 
 def profile_of(stacks: Mapping[Stack, int]) -> ProcessProfile:
