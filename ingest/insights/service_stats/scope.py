@@ -11,7 +11,7 @@ from ingest.insights.service_stats.reader import PageReader, any_of, narrowed
 from ingest.insights.service_stats.services import ServiceSummary, read_services, with_calls
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, none_of
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_HOUR
 
@@ -87,9 +87,10 @@ def read_handler_calls(compared: ComparedService, histograms_of: str = "") -> Se
     names = [period.name for period in service.activity.releases]
     if len(names) <= _DETAILED_RELEASES or CALLS not in service.types.every:
         return with_calls(reader, whole, [service], by_handler=True, release=histograms_of)[0]
-    detailed = any_of(reader.release_label, {*names[:_DETAILED_RELEASES], compared.release, compared.baseline_release})
-    [service] = with_calls(reader, narrowed(whole, detailed), [service], by_handler=True, release=histograms_of)
-    others = narrowed(replace(whole, profile_type=CALLS), Matcher(detailed.name, "!~", detailed.value))
+    releases = {*names[:_DETAILED_RELEASES], compared.release, compared.baseline_release}
+    detailed = narrowed(whole, any_of(reader.release_label, releases))
+    [service] = with_calls(reader, detailed, [service], by_handler=True, release=histograms_of)
+    others = narrowed(replace(whole, profile_type=CALLS), *none_of(reader.release_label, releases))
     counts = reader.log.value(reader.querier.totals(others, whole.end_ms - whole.start_ms + 1, ()))
     return replace(service, omitted_calls=int(counts.total.sum()))
 
