@@ -187,6 +187,8 @@ class Maintenance:
             for blocks in groups.values():
                 for batch in batches(blocks, lambda block: block.size_bytes):
                     self._ship_batch(batch, errors)
+                    if not errors:
+                        self._note_recovery({block.tenant for block in batch})
             if errors:
                 self.is_failure_confined = True
                 raise next(iter(errors.values()))
@@ -236,6 +238,11 @@ class Maintenance:
             objects=shipped.objects_put,
             bytes=shipped.bytes_put,
         )
+
+    def _note_recovery(self, tenants: set[str]) -> None:
+        """Stop reporting these tenants now. After an outage, the rest of the backlog can take hours."""
+        self.failing_tenants = tuple(tenant for tenant in self.failing_tenants if tenant not in tenants)
+        self.is_upload_failing = bool(self.failing_tenants)
 
     def _note_success(self) -> None:
         self.last_success_seconds = self.waiting_since_seconds = time.monotonic()

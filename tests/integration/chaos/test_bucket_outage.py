@@ -18,7 +18,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(36
 def test_a_bucket_outage_rejects_no_push(tmp_path: Path) -> None:
     store = S3Server(tmp_path / "s3.log")
     store.start()
-    cluster = Cluster(tmp_path / "data", environment={**QUICK, **store.environment()})
+    # Retention and the audit stay overdue until their next run, which by default can be a minute after the repair.
+    environment = {**QUICK, "PHLARE_RETENTION_INTERVAL_SECONDS": "15", **store.environment()}
+    cluster = Cluster(tmp_path / "data", environment=environment)
     cluster.start()
     try:
         outcome = run_fault(

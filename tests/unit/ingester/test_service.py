@@ -118,6 +118,27 @@ def test_tenants_whose_uploads_fail_hold_up_no_other_and_are_named(scene: Scene,
     assert scene.ingester.status().failing_tenants == ()
 
 
+@pytest.mark.parametrize("outage", ["catalogue", "bucket", "bucket, and one tenant stays denied"])
+def test_a_failure_is_not_reported_while_its_backlog_is_uploaded(
+    scene: Scene, outage: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ingest.ingester.block_work.BATCH_BLOCKS", 1)
+    still_denied = {"other"} if "denied" in outage else set()
+    scene.catalogue.is_down = outage == "catalogue"
+    scene.denied = set() if scene.catalogue.is_down else {TENANT, *still_denied}
+    for number in range(3):
+        scene.write(number, tenants=[TENANT, *still_denied])
+        assert not scene.ingester.flush()
+
+    failing_at_each_batch = []
+    monkeypatch.setattr(
+        scene.catalogue, "add_all", lambda _: failing_at_each_batch.append(scene.ingester.status().is_upload_failing)
+    )
+    scene.denied = still_denied
+    scene.ingester.flush()
+    assert failing_at_each_batch == [True, bool(still_denied), bool(still_denied)]
+
+
 def test_a_flush_makes_one_block_however_often_its_upload_is_tried(scene: Scene) -> None:
     scene.write(1)
     scene.catalogue.is_down = True
