@@ -328,9 +328,11 @@ class RingClient:
             before = known.snapshot.instances if was_emptied else known.carried
             carried = tuple(instance for instance in before if loaded.view.ring.get(instance.id) is None)
         roster = loaded.roster
-        if carried:  # these instances may not have restored their copies of the roster yet
+        # The carried instances may not have restored their copies of the roster yet. But a roster that was read from an
+        # outdated Redis would revive finished repairs, and queries would fail if such a member is down.
+        if carried and not roster.supersedes(known.roster):
             roster = roster.union(known.roster)
-            carried = tuple(instance for instance in carried if instance.id not in roster.departed)
+        carried = tuple(instance for instance in carried if instance.id not in roster.departed)
         ring = RingDesc.of((*loaded.view.ring, *carried))
         self._swap(
             _CachedRing(

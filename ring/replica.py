@@ -297,7 +297,8 @@ class Replica:
             # With another id, the roster has already been restored since the loss.
             if roster.id and (roster.lacks_updates_of(copy) or (has_lost_updates and roster.id == copy.id)):
                 logger.info("ring reset instance=%s cause=Redis lacks the latest changes", self._name)
-                return replace(roster.merged(copy, is_outdated=True), id=next(self._roster_ids))
+                restored = roster.merged(copy, is_outdated=True)
+                return replace(restored, id=next(self._roster_ids), restored_from=(copy.id, copy.version))
             return roster
 
         with self._lock:

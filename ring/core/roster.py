@@ -71,6 +71,8 @@ class Roster:
     #: Tombstones, so that an old copy does not restore these members. One that returns may store pushes that were
     #: queued before it left, so its tombstone retains its position and receives repairs.
     departed: Mapping[str, RosterMember] = field(default_factory=dict)
+    #: The id and version of the copy that was merged after Redis last went back in time. Version 0.13.0 drops this.
+    restored_from: tuple[str, int] | None = None
 
     # --------------------------------------------------------------------------------------------------- reading
 
@@ -106,6 +108,13 @@ class Roster:
     def lacks_updates_of(self, copy: Roster) -> bool:
         """Return whether ``copy``, which was read first, proves that this roster has gone back in time."""
         return self.version < copy.version or (self.id == copy.id and not all(map(self.record, copy.members)))
+
+    def supersedes(self, earlier: Roster) -> bool:
+        """Return whether this roster was restored from a later state of ``earlier``, which then has nothing to add."""
+        if self.restored_from is None:
+            return False
+        copy_id, copy_version = self.restored_from
+        return earlier.id == copy_id and earlier.version < copy_version and not earlier._changed_since(self)
 
     def record(self, name: str) -> RosterMember | None:
         """Return a member or its tombstone."""
@@ -197,7 +206,7 @@ class Roster:
                 members[name] = replace(record, replications=own.replications | saved.replications, repair=repair)
             else:
                 departed[name] = replace(record, repair=repair)
-        return Roster(self.id, version, members, dict([*departed.items()][-MAX_DEPARTED:]))
+        return replace(self, version=version, members=members, departed=dict([*departed.items()][-MAX_DEPARTED:]))
 
     def _knows(self, name: str, other: Roster) -> bool:
         """Return whether this roster has every start and departure of ``name`` that ``other`` has."""

@@ -83,6 +83,14 @@ def test_the_invariants_hold_and_most_queries_succeed(first_seed: int) -> None:
     assert counts["complete queries"] > counts["failed queries"] > 0
 
 
+def test_a_web_process_that_starts_on_an_outdated_redis_revives_no_repair(monkeypatch: pytest.MonkeyPatch) -> None:
+    rare_history = range(5944, 5945)
+    play(rare_history)
+    monkeypatch.setattr("ring.core.roster.Roster.supersedes", lambda *_: False)
+    with pytest.raises(InvariantError, match="a query fails"):
+        play(rare_history)
+
+
 def test_a_seed_determines_its_history() -> None:
     first, second = RingSimulation(7), RingSimulation(7)
     first.run()

@@ -189,3 +189,12 @@ def test_a_merge_drops_a_repair_only_if_a_later_state_of_the_same_roster_has_fin
     assert BASE.merged(replace(repairing, version=6)).members["a"].repair == REPAIR
     for own in (BASE, BASE.without("a"), changed(BASE, "a", repair=Repair("another", 2))):
         assert own.merged(repairing).record("a").repair == Repair("a cause", 5)
+
+
+def test_a_restored_roster_supersedes_only_earlier_states_of_its_copy() -> None:
+    restored = replace(BASE, id="new", version=9, restored_from=(BASE.id, 7))
+    assert restored.supersedes(changed(BASE, "a", repair=REPAIR))
+    assert restored.merged(BASE).supersedes(BASE)
+    for other in (replace(BASE, version=8), replace(BASE, id="other"), restarted(BASE, "a"), BASE.without("b")):
+        assert not restored.supersedes(other)
+    assert not replace(restored, restored_from=None).supersedes(BASE)
