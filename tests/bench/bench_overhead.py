@@ -5,7 +5,8 @@ A *start* runs three instances, and one client sends each request to all of them
 profiler. In the comparisons ``default`` and ``source`` (``--source --sql``), the second runs under ``phlare run``, and
 the third under that of ``--baseline``, or again without a profiler, which shows the noise. In ``peers``, they run
 pyroscope-io and ddtrace, which must be installed beside the application. In ``memory``, they run with ``--memory`` and
-with ``--native-memory``, and ``--memray`` adds a fourth instance. The uploader's CPU time is included.
+with ``--native-memory``; ``--baseline`` adds its own ``--memory``, and ``--memray`` adds memray. The uploader's CPU
+time is included.
 
 Each start is measured in its first minute. It then ages while the next ones are measured, and is measured again in its
 steady state. That takes about two minutes per start and comparison. The default is the fleet's Django application.
@@ -107,7 +108,8 @@ def _served(options: argparse.Namespace, comparison: str, profiler: str, url: st
         command += [f"--worker-class={options.worker_class}", "--timeout=120", options.application]
         checkout = options.baseline if profiler == _BASELINE else None
         if has_uploader := profiler in (PHLARE, _BASELINE, *_MEMORY_OPTIONS):
-            flags = {"source": ["--source", "--sql"], "memory": [profiler]}.get(comparison, [])
+            memory_option = "--memory" if profiler == _BASELINE else profiler
+            flags = {"source": ["--source", "--sql"], "memory": [memory_option]}.get(comparison, [])
             command = [phlare_of(checkout), "run", f"--url={url}", *flags, "--", *command]
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
         environment |= {"HOME": home, "PYTHONHASHSEED": str(seed)}
@@ -124,7 +126,8 @@ def _profilers(options: argparse.Namespace, comparison: str) -> tuple[str, ...]:
     if comparison == "peers":
         return tuple(OTHER_PROFILERS)
     if comparison == "memory":
-        return (*_MEMORY_OPTIONS, "memray") if options.memray else _MEMORY_OPTIONS
+        optional = {_BASELINE: options.baseline, "memray": options.memray}
+        return (*_MEMORY_OPTIONS, *(name for name, is_chosen in optional.items() if is_chosen))
     return PHLARE, _BASELINE if options.baseline else _CONTROL
 
 
@@ -164,7 +167,8 @@ def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
         means[name] = statistics.mean(added)
         show(f"{title}: added by {name}", means[name], "%", note="; ".join(notes))
     if _BASELINE in means:
-        show(f"{title}: overhead relative to the baseline", means[PHLARE] / means[_BASELINE], "x")
+        current = "--memory" if comparison == "memory" else PHLARE
+        show(f"{title}: overhead relative to the baseline", means[current] / means[_BASELINE], "x")
 
 
 def main() -> None:
