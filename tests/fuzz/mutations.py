@@ -64,7 +64,8 @@ def _append(data: bytes, rng: Random) -> bytes:
 
 
 def _compress(data: bytes, rng: Random) -> bytes:
-    return gzip.compress(data)
+    """The defaults of the level and the timestamp differ between Python versions, and the latter also between runs."""
+    return gzip.compress(data, compresslevel=6, mtime=0)
 
 
 #: Records and numbers with boundary values.

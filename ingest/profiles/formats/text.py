@@ -37,6 +37,8 @@ _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 #: The base of the code points to which ``surrogateescape`` maps invalid bytes.
 _ESCAPED = 0xDC00
+#: For ``str.translate``, which runs no Python code per byte. ASCII is listed because a missing key is slower.
+_HEX_ESCAPES = {byte: chr(byte) for byte in range(128)} | {_ESCAPED + byte: f"<{byte:02X}>" for byte in range(128, 256)}
 _BROKEN = re.compile("[\udc80-\udcff]")
 _BROKEN_CHARACTER = re.compile("[\udc80-\udcff]+")
 _WHOLE = re.compile("[^\x00-\x7f\udc80-\udcff]")
@@ -93,7 +95,10 @@ def settings_argument(text: str) -> str | Rejection:
 
 def name_of(data: bytes) -> str:
     """Decode a name from a binary format, writing invalid bytes in hex."""
-    return _BROKEN.sub(_as_byte, data.decode("utf-8", "surrogateescape"))
+    try:
+        return data.decode("utf-8")
+    except UnicodeDecodeError:
+        return data.decode("utf-8", "surrogateescape").translate(_HEX_ESCAPES)
 
 
 def _encoding_of(data: bytes) -> tuple[str, bytes]:
@@ -139,7 +144,8 @@ def _escape_invalid(text: bytes, *, reject_others: bool) -> bytes:
     if reject_others and len(broken) * _WHOLE_PER_BROKEN > sum(1 for _ in _WHOLE.finditer(decoded)):
         line, byte = decoded.count("\n", 0, broken[0]) + 1, ord(decoded[broken[0]]) - _ESCAPED
         raise malformed(f"the text {_not_utf8(line, byte)}")
-    return _BROKEN.sub(_as_byte, decoded).encode()
+    # Most of a large text is valid, and searching it is faster than translating it.
+    return _BROKEN.sub(lambda found: _HEX_ESCAPES[ord(found[0])], decoded).encode()
 
 
 def _not_utf8(line: int, byte: int) -> str:
@@ -147,7 +153,3 @@ def _not_utf8(line: int, byte: int) -> str:
         f"is not UTF-8 (line {line} has the byte {byte:02X}) and does not declare its encoding; save it as "
         "UTF-8. To convert a file from Windows, use iconv -f CP1252 -t UTF-8"
     )
-
-
-def _as_byte(broken: re.Match[str]) -> str:
-    return f"<{ord(broken[0]) - _ESCAPED:02X}>"

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import codecs
+import cProfile
 import json
+import pstats
+import random
+import re
 
 import pytest
 
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.speedscope import SCHEMA
+from ingest.profiles.formats.text import name_of
 from ingest.profiles.reasons import Reason
 from tests.support.formats.importing import only, rejection_of
 from tests.support.formats.reading import folded
@@ -71,3 +76,20 @@ def test_names_that_were_cut_inside_a_character_stay_apart() -> None:
 
 def test_a_file_that_ends_inside_a_character_is_damaged() -> None:
     assert "UTF-16" in rejection_of("a 1\n".encode("utf-16") + b"\n").message
+
+
+def test_exactly_the_invalid_bytes_of_a_name_are_written_in_hex() -> None:
+    chance = random.Random(1)
+    pieces = [b"a", b"\x00", "ö".encode(), "🔥".encode(), "🔥".encode()[:3], b"\x80", b"\xff", b"\xed\xb2\x80"]
+    for _ in range(500):
+        name = b"".join(chance.choices(pieces, k=chance.randrange(8)))
+        assert name_of(name) == re.sub(
+            r"\\x(..)", lambda escape: f"<{escape[1].upper()}>", name.decode("utf-8", "backslashreplace")
+        )
+
+
+def test_a_name_is_decoded_without_a_python_call_per_invalid_byte() -> None:
+    """A trie repeats its names, so a body of a few kilobytes can have millions of such bytes."""
+    profile = cProfile.Profile()
+    profile.runcall(name_of, b"a\xff" * 100_000)
+    assert pstats.Stats(profile).total_calls < 1000
