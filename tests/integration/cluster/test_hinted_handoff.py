@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 import redis
 
-from ingest.adapters.redis.keys import write_queue
+from ingest.adapters.redis.keys import payload_key, write_queue
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered, shown_states, wait_until_drained
 from tests.support.cluster.marked_profiles import counted_marks
@@ -21,6 +21,8 @@ from tests.support.cluster.marked_profiles import counted_marks
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 INGESTERS = ("ingester-0", "ingester-1", "ingester-2")
+#: Matches only the payloads of pushes, by the suffix of a batch id. The queries of periodic tasks have payloads too.
+PUSH_PAYLOADS = payload_key("*~*")
 ENVIRONMENT = {
     "PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "1s",
     "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "4s",
@@ -92,7 +94,7 @@ def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, cl
         assert shown_health(cluster) == ("down", 2)
         pushed |= push_numbered(cluster, "hung", range(10, 60))
         assert client.llen(write_queue("ingester-1")) > 0, "hints wait for it"
-        payloads = client.keys("phlare:payload:*")
+        payloads = client.keys(PUSH_PAYLOADS)
         assert len(payloads) >= 50
         wait_for(lambda: outages(cluster, "ingester-1")[-1:] == ["UNHEALTHY"], 60, "the ring detects the outage")
     cluster.wait_until_whole(3)
@@ -133,11 +135,11 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated
         wait_until_unhealthy(cluster, "ingester-0")
         missed = push_numbered(cluster, "late", range(10, 40))
         # The window is ten minutes, and only the payloads' expiry marks its end.
-        names = client.keys("phlare:payload:*")
+        names = client.keys(PUSH_PAYLOADS)
         assert len(names) >= 30
         for name in names:
             client.pexpire(name, 1)
-        wait_for(lambda: not client.keys("phlare:payload:*"), 90, "the payloads have expired")
+        wait_for(lambda: not client.keys(PUSH_PAYLOADS), 90, "the payloads have expired")
         waiting = client.llen(write_queue("ingester-0"))
     assert waiting >= 30
     cluster.wait_until_whole(3)
@@ -168,7 +170,7 @@ def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, cl
         queue = write_queue("ingester-1")
         messages = client.lrange(queue, 0, -1)
         assert len(messages) > 30
-        payloads = client.keys("phlare:payload:*")
+        payloads = client.keys(PUSH_PAYLOADS)
         for name in payloads:
             client.copy(name, name + b"-kept")
         # The suspended ingester gets each message three times, in random order.

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import redis
 
-from ingest.adapters.redis.keys import write_queue
+from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.api.proto import push_pb2
 from ingest.profiles.record.acks import AckCode
@@ -21,6 +21,9 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 from tests.support.cluster.tasks import task_message
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
+#: Matches only the payloads of pushes, by the suffix of a batch id. The queries of periodic tasks have payloads too.
+PUSH_PAYLOADS = payload_key("*~*")
 
 
 @pytest.fixture(scope="module")
@@ -140,7 +143,7 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
     try:
         wait_for(lambda: rejection(cluster) == "redis_full", 90, "the plain endpoint rejects pushes")
-        payloads = set(client.keys("phlare:payload:*"))
+        payloads = set(client.keys(PUSH_PAYLOADS))
         message = push_pb2.PushRequest()
         message.series.add().samples.add(raw_profile=marked_profile("mark-refused"))
         status, body, headers = cluster.request(
@@ -152,7 +155,7 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
         lowered = {name.lower(): value for name, value in headers.items()}
         assert (status, json.loads(body)["code"], lowered["phlare-reason"]) == (503, "unavailable", "redis_full")
         assert int(lowered["retry-after"]) >= 1
-        assert set(client.keys("phlare:payload:*")) <= payloads, "nothing of it reached Redis"
+        assert set(client.keys(PUSH_PAYLOADS)) <= payloads, "nothing of it reached Redis"
         page = cluster.request("GET", "/metrics")[1].decode()
         assert 'pyroscope_discarded_samples_total{reason="redis_full"' in page
         wait_for(lambda: memory_share(cluster) > 0.8, 30, "the metric reports the memory usage")
