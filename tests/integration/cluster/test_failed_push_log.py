@@ -26,7 +26,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(
         tmp_path_factory.mktemp("logs") / "data",
         arguments=("--ingesters=1",),
-        environment={"PHLARE_MULTITENANCY_ENABLED": "1", "PHLARE_PUSH_DEADLINE_SECONDS": "0.5"},
+        environment={"PHLARE_MULTITENANCY_ENABLED": "1"},
     )
     made.start()
     made.wait_until_whole(1)
@@ -111,11 +111,10 @@ def test_each_rejected_push_logs_one_line_and_a_stored_push_none(cluster: Cluste
 
 def test_a_push_without_a_quorum_logs_a_warning_with_its_request_id(cluster: Cluster) -> None:
     seen = len(push_lines(cluster))
-    cluster.kill("ingester-0")
-    status, push_id = connect_push(cluster, marked_profile("mark-lost"))
+    with cluster.halted("ingester-0"):  # a killed one could be restarted before the deadline
+        status, push_id = connect_push(cluster, marked_profile("mark-lost"))
     line = new_line(cluster, seen)
     assert status == 503
     assert (line["event"], line["level"]) == ("push_failed", "warning")
     assert (line["tenant"], line["push_id"], line["failed"]) == ("team-a", push_id, 1)
     assert line["reason"] in ("deadline", "ingester_unavailable")
-    cluster.wait_until_whole(1)

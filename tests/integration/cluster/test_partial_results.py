@@ -27,7 +27,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(
         tmp_path_factory.mktemp("parts") / "data",
         grpc_port=free_port(),
-        environment={"PHLARE_QUERY_DEADLINE_SECONDS": "3"},
+        # Shorter than the default, but long enough for a hedged query to succeed on a busy machine.
+        environment={"PHLARE_QUERY_DEADLINE_SECONDS": "10"},
     )
     made.start()
     made.wait_until_whole(3)

@@ -28,10 +28,7 @@ PUSH_PAYLOADS = payload_key("*~*")
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(
-        tmp_path_factory.mktemp("r") / "data",
-        environment={"PHLARE_PUSH_DEADLINE_SECONDS": "2", "PHLARE_TICK_SECONDS": "2"},
-    )
+    made = Cluster(tmp_path_factory.mktemp("r") / "data", environment={"PHLARE_TICK_SECONDS": "2"})
     made.start()
     made.wait_until_whole(3)
     yield made

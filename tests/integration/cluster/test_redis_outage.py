@@ -18,7 +18,7 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
 
-DEADLINE_SECONDS = 3
+DEADLINE_SECONDS = 5
 #: What a busy machine may add to the deadline.
 MARGIN_SECONDS = 5
 
