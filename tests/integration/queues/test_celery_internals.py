@@ -18,6 +18,9 @@ from tests.support.cluster.tasks import broker, task_message
 
 pytestmark = pytest.mark.integration
 
+#: The type cache retains up to 4 096 attribute names that were built at run time, which would look like a slow leak.
+clear_type_cache = sys._clear_internal_caches if sys.version_info >= (3, 13) else sys._clear_type_cache
+
 
 @pytest.mark.parametrize("settle", ["ack", "reject"])
 @pytest.mark.parametrize("no_ack", [True, False])
@@ -27,6 +30,7 @@ def test_a_settled_message_leaves_nothing_in_memory(server, client, no_ack, sett
         for _ in range(messages):
             connection.drain_events(timeout=30)
         gc.collect()
+        clear_type_cache()
         return sys.getallocatedblocks()
 
     with broker(f"unix://{server.socket}") as connection:
