@@ -17,6 +17,7 @@ enum { UNICODE_STATE = 32, CODE_FLAGS = 48, CODE_FILE = 112, CODE_QUALIFIED_NAME
 enum { UNICODE_ASCII = 0x40, CODE_IS_FUNCTION = 0x2 /* CO_NEWLOCALS */ };
 enum { CODE_HEADER = 200, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20, MAX_RENDERERS = 4 };
 enum { FIRST_ROOT_FRAME = MAX_FRAMES - ROOT_FRAMES };
+enum { MAX_READS = 5 }; /* of a stack that may be torn */
 enum { FUNCTION_SLOTS = 1 << 13, INTERVALS_PER_RESET = 60 };
 /* Reading the code objects is most of the cost of a sample. A function that has existed for this many intervals is
  * unlikely to be freed, so its code object is read only once per interval. */
@@ -293,15 +294,22 @@ struct stack_link peek_link(PyThreadState *state, uintptr_t context) {
     return link.site && link.call == peek_call(context).identity.id ? link : (struct stack_link){0};
 }
 
+/* A generator that yields while another thread reads its frame has no caller any more. But neither has one that
+ * native code drives, so such a stack is accepted in the end. */
+static bool may_be_torn(pid_t thread) { return depth && frame_at(depth - 1)->is_generator && thread != current_tid(); }
+
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {
-    begin_stack(access);
-    uintptr_t frame = peek_innermost_frame(state), context = peek_context(state);
-    const struct link *link = &links[hash_bits(context, LINK_BITS)];
-    if (link->context == context && link->generation == log_generation && link->parent_frame != frame)
-        callers = (struct stack_link){.site = link->site};
-    else
-        callers = peek_link(state, context);
-    return add_frames_from(frame) ? end_stack(kind, thread, context) : NULL;
+    for (int reads = 1;; reads++) {
+        begin_stack(access);
+        uintptr_t frame = peek_innermost_frame(state), context = peek_context(state);
+        const struct link *link = &links[hash_bits(context, LINK_BITS)];
+        if (link->context == context && link->generation == log_generation && link->parent_frame != frame)
+            callers = (struct stack_link){.site = link->site};
+        else
+            callers = peek_link(state, context);
+        if (!add_frames_from(frame)) return NULL;
+        if (reads == MAX_READS || !may_be_torn(thread)) return end_stack(kind, thread, context);
+    }
 }
 
 void stacks_reset(void) {

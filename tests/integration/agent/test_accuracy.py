@@ -66,6 +66,21 @@ def test_without_the_native_extension_the_main_thread_is_accurate_and_missing_fe
     assert "locks, exceptions, allocations" in done.stderr
 
 
+def test_a_running_generator_has_its_callers_when_another_thread_samples_it(receiver: ProfileReceiver) -> None:
+    program = """if True:
+        import time
+        end = time.thread_time() + 3
+        while time.thread_time() < end:
+            sum(number * number for number in range(100_000))
+    """
+    receiver.profile([sys.executable, "-c", program])
+    wait_for(lambda: receiver.cpu_seconds() >= 2.9, 30, "all CPU time arrives")
+
+    samples = receiver.select("wall", "<genexpr>")
+    without_callers = [sample for sample in samples if len(sample.functions) == 1]
+    assert sum(sample.value for sample in without_callers) < 0.06 * sum(sample.value for sample in samples)
+
+
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_a_coroutine_has_its_callers_and_an_idle_task_only_wall_time(receiver: ProfileReceiver, loop: str) -> None:
     scenario(receiver, f"{loop}_tasks")
